@@ -24,6 +24,7 @@ from p2pgan.mixing.algorithms import OWN_ALGORITHMS
 from p2pgan.mixing.robust import OWN_RULES
 from p2pgan.plan.own_code import loading
 from p2pgan.text.advice import REWORDING
+from tests.ports import RESERVED
 
 TABLES = (
     os.environ,
@@ -107,6 +108,7 @@ def process_restored(request, tmp_path_factory):
             getattr(sys.modules[module], function).cache_clear()
     with ExitStack() as stack:
         stack.enter_context(imports_undone(folders))
+        stack.callback(RESERVED.close)
         for table in TABLES:
             stack.callback(refill, table, dict(table))
         for read, write in SETTINGS:

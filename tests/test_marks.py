@@ -16,9 +16,9 @@ from pydicom.dataset import Dataset, FileMetaDataset
 from pydicom.uid import ExplicitVRLittleEndian, MRImageStorage, generate_uid
 
 import p2pgan
-from p2pgan.daemon.up.supervisor import reserve_ports
 from tests.daemon.forked import Forked
 from tests.docs.terminal import done
+from tests.ports import free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("pretrained", "blank_figures")]
 
@@ -88,15 +88,13 @@ def train_together(root, options):
 
 def train_as_group(root, options):
     """Also returns the traffic, the group file, and the logs, which sites may send each other."""
-    held, ports = reserve_ports(2)
+    ports = free_ports(2)
     lines = (
         done(f"keys new {site} --host 127.0.0.1:{port} --out {root / site / 'keys'}")
         for site, port in zip(SITES, ports, strict=True)
     )
     (root / "sites.txt").write_text("".join(lines))
     done(f"overlay new --sites {root / 'sites.txt'} --out {root / 'group.json'} {options}")
-    for reserved in held:
-        reserved.close()
 
     def start(site):
         own = ("--data", root / site / "scans", "--out", root / site / "run")

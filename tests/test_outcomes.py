@@ -13,7 +13,6 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.gan.checkpoint import about_of
@@ -22,8 +21,9 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import PeerRefused, RunOutcome
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.views.stored_outcome import outcome_of
-from tests.daemon.forked import Forked
+from tests.daemon.forked import Forked, barrier_of
 from tests.daemon.logs import bodies
+from tests.ports import free_ports
 from tests.sites import write_sites
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::UserWarning")]
@@ -132,9 +132,7 @@ class Group:
     def __init__(self, stack, folder, nodes, settings, sites=None):
         self._stack, self.run, self._sites = stack, folder / "run", sites
         self._has_hub = settings.get("algorithm") == "fl-gan"
-        held, ports = reserve_ports(nodes + self._has_hub)
-        for reserved in held:
-            stack.callback(reserved.close)
+        ports = free_ports(nodes + self._has_hub)
         hosts, overlay = ",".join(f"127.0.0.1:{port}" for port in ports), folder / "overlay.json"
         hub = ["--hub"] * self._has_hub
         command("overlay", "new", "complete", *hub, "--hosts", hosts, "--out", overlay)
@@ -142,26 +140,39 @@ class Group:
         self.overlay, self.settings = overlay, waits | settings
         self._words = ["--overlay", overlay, "--run", "main", *options(self.settings)]
 
-    def start(self, node, *more, struck=None, out=None):
+    def start(self, node, *more, struck=None, out=None, barrier=None):
         words = ["node", "start", "--id", node, "--out", out or self.run, *self._words, *more]
         if self._sites:
             is_hub = node == "coordinator"
             words += ["--dataset", "own"] if is_hub else ["--data", self._sites / node]
         program = ("-c", STRUCK.format(**struck)) if struck else ("-m", "p2pgan")
-        return self._stack.enter_context(Forked(*program, *words))
+        return self._stack.enter_context(Forked(*program, *words, barrier=barrier))
+
+    def start_all(self, nodes, *more, blows=None):
+        """Their waits begin together, so a short one never misses a node that is slow to start."""
+        barrier, blows = barrier_of(len(nodes)), blows or {}
+        return [self.start(node, *more, struck=blows.get(node), barrier=barrier) for node in nodes]
+
+
+def waits_for_the_absent(situation, meeting_s):
+    """Returns a wait that is short, but lets the nodes that do come meet."""
+    is_alone = situation.nodes - len(situation.absent) == 1
+    return {"daemon.wait_s": 1 if is_alone else meeting_s} if situation.absent else {}
 
 
 def as_daemons(situation, settings, sites, folder):
     """Returns the worst status of the daemons that hold a generator, and what they have printed."""
-    settings = settings | ({"daemon.wait_s": 8} if situation.absent else {})
+    settings = settings | waits_for_the_absent(situation, 6)
     blows = {node: {"round": at, "signal": 9} for node, at in situation.dying.items()}
     blows[situation.frozen] = {"round": LAST, "signal": int(signal.SIGSTOP)}
     nodes = [node for node in map(str, range(situation.nodes)) if node not in situation.absent]
     hubs = ["coordinator"] * (settings.get("algorithm") == "fl-gan")
     with ExitStack() as stack:
         group = Group(stack, folder, situation.nodes, settings, sites)
-        daemons = {node: group.start(node, struck=blows.get(node)) for node in [*hubs, *nodes]}
+        daemons = dict(zip(hubs + nodes, group.start_all(hubs + nodes, blows=blows), strict=True))
         statuses = {node: one.wait() for node, one in daemons.items() if node != situation.frozen}
+        for node, status in statuses.items():
+            assert (status == -9) == (node in situation.dying), daemons[node].output
         if frozen := daemons.get(situation.frozen):
             assert {*statuses.values()} == {0}, "the majority has the result"
             os.kill(frozen.pid, signal.SIGCONT)
@@ -179,7 +190,7 @@ def wait_for(node):
 
 
 def as_python_nodes(situation, settings, sites, folder):
-    settings = settings | ({"daemon.wait_s": 3} if situation.absent else {})
+    settings = settings | waits_for_the_absent(situation, 15)  # they start one after the other
     ids = [node for node in map(str, range(situation.nodes)) if node not in situation.absent]
     with ExitStack() as stack:
         group = Group(stack, folder, situation.nodes, settings)
@@ -300,13 +311,13 @@ def outcomes_in(run):
 def test_a_site_that_missed_the_end_gets_the_result_from_any_finished_neighbor(tmp_path, settings):
     with ExitStack() as stack:
         group = Group(stack, tmp_path, 3, BASE | settings | {"daemon.checkpoint_every": 2})
-        late = group.start("2", struck={"round": 5, "signal": 9})
-        assert [one.wait() for one in (group.start("0"), group.start("1"), late)] == [0, 0, -9]
+        first = group.start_all("012", blows={"2": {"round": 5, "signal": 9}})
+        assert [one.wait() for one in first] == [0, 0, -9]
         result = bodies(group.run, RunOutcome, "0")[-1].fingerprint
 
         briefly = ("--resume", "--set", "daemon.wait_s=1")
         assert group.start("0", *briefly).wait() == 0, "a restart loses no success"
-        again = [group.start(node, "--resume", "--set", "daemon.wait_s=15") for node in "12"]
+        again = group.start_all("12", "--resume", "--set", "daemon.wait_s=6")
         assert [one.wait() for one in again] == [0, 0], again[1].output
         assert group.start("2", *briefly).wait() == 0, "it does not train on"
     assert {one.fingerprint for one in outcomes_in(group.run).values()} == {result}
@@ -316,9 +327,9 @@ def test_a_fetched_result_lacks_the_site_that_it_lacks_at_its_source(tmp_path):
     sites = write_sites(tmp_path / "sites", dict.fromkeys("012", (0, 1)))
     with ExitStack() as stack:
         group = Group(stack, tmp_path, 3, BASE | OWN | {"daemon.checkpoint_every": 2}, sites)
-        late = group.start("2", struck={"round": 5, "signal": 9})
-        assert [one.wait() for one in (group.start("0"), group.start("1"), late)] == [3, 3, -9]
-        again = [group.start(node, "--resume", "--set", "daemon.wait_s=15") for node in "12"]
+        first = group.start_all("012", blows={"2": {"round": 5, "signal": 9}})
+        assert [one.wait() for one in first] == [3, 3, -9]
+        again = group.start_all("12", "--resume", "--set", "daemon.wait_s=6")
         assert [one.wait() for one in again] == [3, 3], again[1].output
     outcomes = outcomes_in(group.run).values()
     assert len({(one.fingerprint, *one.missing) for one in outcomes}) == 1
@@ -330,7 +341,7 @@ def test_a_restart_mends_a_failed_last_step_only_together_with_the_others(tmp_pa
         victim = group.start("1", struck={"round": LAST - 1, "signal": 9})
         assert (group.start("0").wait(), victim.wait()) == (1, -9)
         assert group.start("0", "--resume", "--set", "daemon.wait_s=1").wait() == 1
-        assert [one.wait() for one in [group.start(node, "--resume") for node in "01"]] == [0, 0]
+        assert [one.wait() for one in group.start_all("01", "--resume")] == [0, 0]
     assert len({one.fingerprint for one in outcomes_in(group.run).values()}) == 1
 
 

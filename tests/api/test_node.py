@@ -16,12 +16,12 @@ from p2pgan.api import node as nodes
 from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon import background, control
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.plan.experiment import Experiment
 from tests.api.given import QUICK, labelled, pair, pixels
+from tests.ports import free_addresses
 
 pytestmark = pytest.mark.slow
 
@@ -40,11 +40,9 @@ def either_way(request, monkeypatch):
 
 @pytest.fixture
 def graph():
-    held, ports = reserve_ports(2)
     graph = nx.path_graph(2)
-    nx.set_node_attributes(graph, {i: f"tcp://127.0.0.1:{ports[i]}" for i in graph}, "address")
-    with held[0], held[1]:
-        yield graph
+    nx.set_node_attributes(graph, free_addresses(graph), "address")
+    return graph
 
 
 def surroundings():

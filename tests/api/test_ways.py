@@ -1,7 +1,6 @@
 """Every way to start a run gets its settings from one resolver, and `config` shows them."""
 
 import json
-import socket
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import patch
 
@@ -27,6 +26,7 @@ from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.plan import compatibility, prepare
 from p2pgan.protocol.links.charter import Charter
+from tests.ports import free_addresses
 from tests.sites import write_shaded
 
 pytestmark = [
@@ -188,13 +188,7 @@ def test_train_prepares_its_run_once(sites, tmp_path, monkeypatch):
 
 
 def write_overlay(path, nodes):
-    probes = [socket.create_server(("127.0.0.1", 0)) for _ in nodes]
-    listed = [
-        {"id": node, "address": f"tcp://127.0.0.1:{probe.getsockname()[1]}"}
-        for node, probe in zip(nodes, probes, strict=True)
-    ]
-    for probe in probes:
-        probe.close()
+    listed = [{"id": node, "address": at} for node, at in free_addresses(nodes).items()]
     edges = [{"source": nodes[0], "target": other} for other in nodes[1:]]
     path.write_text(json.dumps({"nodes": listed, "edges": edges}))
     return str(path)

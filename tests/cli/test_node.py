@@ -25,7 +25,6 @@ from p2pgan.daemon import control
 from p2pgan.daemon.health import Waits
 from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.errors import P2PGanError
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped
@@ -33,6 +32,7 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.views.summary import unaccounted
 from tests.cli.overlays import overlay_file
 from tests.daemon.forked import Forked
+from tests.ports import free_addresses, free_port
 
 DEADLINE_S = 90.0
 SMALL = ["--device", "cpu", "--set", "score.samples=20", "--set", "score.every=0"]
@@ -47,14 +47,8 @@ def wait_until(condition: Callable[[], Any]) -> Any:
 
 
 @pytest.fixture
-def two(tmp_path: Path) -> Iterator[Path]:
-    """An overlay of A and B with ports of this machine that nobody else is given meanwhile."""
-    held, ports = reserve_ports(2)
-    yield overlay_file(
-        tmp_path, {n: f"tcp://127.0.0.1:{p}" for n, p in zip("AB", ports, strict=True)}
-    )
-    for reserved in held:
-        reserved.close()
+def two(tmp_path):
+    return overlay_file(tmp_path, free_addresses("AB"))
 
 
 @pytest.fixture
@@ -292,9 +286,7 @@ def test_a_node_that_is_gone_is_shown_as_such_at_once(
 
 @pytest.mark.parametrize("address", ["ipc://{folder}/none", "tcp://127.0.0.1:{port}", "foo"])
 def test_where_nobody_is_the_error_is_all(address: str, tmp_path: Path) -> None:
-    (held,), (port,) = reserve_ports(1)
-    with held:
-        told = p2pgan("status", "--control", address.format(folder=tmp_path, port=port))
+    told = p2pgan("status", "--control", address.format(folder=tmp_path, port=free_port()))
     assert (told.exit_code, told.stdout) == (1, "")
     assert told.stderr.count("\n") == 1
     assert told.stderr.startswith("p2pgan: ")
@@ -327,13 +319,12 @@ def test_who_came_later_goes_on_by_joining(tmp_path: Path) -> None:
 
 
 def test_a_newcomer_is_warned_of_settings_of_its_own() -> None:
-    held, (port,) = reserve_ports(1)
+    port = free_port()
     joins = ("start", "--join", f"tcp://127.0.0.1:{port}", "--address", "tcp://127.0.0.1:*")
     local = ("--dataset", "digits", "--device", "cpu", "--set", "daemon.wait_s=1")
     own = p2pgan(*joins, *local, "--iterations", "5", "--set", "train.loss=hinge")
     assert "`iterations`, `train.loss`" in own.stderr
     assert "warning" not in p2pgan(*joins, *local).stderr
-    held[0].close()
 
 
 @pytest.mark.parametrize("option", ["--address", "--advertise", "--join"])

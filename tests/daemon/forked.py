@@ -8,6 +8,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from p2pgan.daemon import process
 from p2pgan.daemon.up.forks import listen, warm_up
 from tests.tiny import TINY, are_models_tiny, patched
 
@@ -17,14 +18,16 @@ DEADLINE_S = 240
 class Forked:
     """`python -m MODULE ...` or `python -c CODE ...`, in a session of its own.
 
-    A fork skips the interpreter's shutdown, so tests of that need a real interpreter.
+    A fork skips the interpreter's shutdown, so tests of that need a real interpreter. Daemons that
+    share a `barrier` open their sockets together, however long each has taken to get ready.
     """
 
-    def __init__(self, *words, cwd="."):
+    def __init__(self, *words, cwd=".", barrier=None):
         descriptor, path = tempfile.mkstemp(prefix="p2pgan-output-")
         os.close(descriptor)
         self._path, self._output = Path(path), None
-        arguments = [*map(str, words)], os.path.abspath(cwd), dict(os.environ), path
+        self._barrier = barrier  # its semaphores vanish with the last reference
+        arguments = [*map(str, words)], os.path.abspath(cwd), dict(os.environ), path, barrier
         self._process = warm_up().Process(target=_run, args=(*arguments, are_models_tiny()))
         self._process.start()
         self.pid = self._process.pid
@@ -57,7 +60,11 @@ def node_start(*words, cwd="."):
     return Forked("-m", "p2pgan", "node", "start", *words, cwd=cwd)
 
 
-def _run(words, cwd, environment, output, is_tiny):
+def barrier_of(count):
+    return warm_up().Barrier(count, timeout=DEADLINE_S)
+
+
+def _run(words, cwd, environment, output, barrier, is_tiny):
     gc.freeze()
     os.setsid()
     os.chdir(cwd)
@@ -68,6 +75,9 @@ def _run(words, cwd, environment, output, is_tiny):
         os.dup2(file.fileno(), 2)
     listen()
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    if barrier:
+        opened = process.open_transport
+        process.open_transport = lambda *given: (barrier.wait(), opened(*given))[1]
     option, program, *arguments = words
     sys.argv = [option, *arguments]
     with patched(TINY if is_tiny else {}):

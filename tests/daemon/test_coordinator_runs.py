@@ -20,7 +20,7 @@ from p2pgan.daemon.loop import NodeLoop, Services, Trainer
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up import children, processes, supervisor
 from p2pgan.daemon.up.processes import Progress, RestartPolicy
-from p2pgan.daemon.up.supervisor import UpOptions, reserve_ports
+from p2pgan.daemon.up.supervisor import UpOptions
 from p2pgan.daemon.up.supervisor import config_of as config_of_run
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble, whole_overlay
@@ -41,6 +41,7 @@ from p2pgan.views.summary import unaccounted
 from tests.daemon.forked import node_start
 from tests.daemon.logs import bodies, is_gone, kill, pid_of
 from tests.node.seats import seat_of
+from tests.ports import free_addresses
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("alert_supervisor")]
 
@@ -347,14 +348,13 @@ class Node:
 def test_a_worker_with_other_settings_is_refused_on_both_sides(tmp_path: Path) -> None:
     """And the run goes on with the others."""
     names = (HUB, "0", "1", "2")
-    held, ports = reserve_ports(len(names))
-    addresses = {node: f"tcp://127.0.0.1:{p}" for node, p in zip(names, ports, strict=True)}
+    addresses = free_addresses(names)
     usual = config_of(
         nodes=3,
         iterations=30,
         exchange_every=10,
         md=SplitConfig(batches=2),
-        daemon=DaemonConfig(wait_s=1.0),  # for who was refused, and may come again
+        daemon=DaemonConfig(wait_s=5.0),  # for who was refused, and may come again
     )
     nodes = {
         name: Node(
@@ -365,8 +365,6 @@ def test_a_worker_with_other_settings_is_refused_on_both_sides(tmp_path: Path) -
         )
         for name in names
     }
-    for reserved in held:
-        reserved.close()
     for node in nodes.values():
         node.thread.start()
     for node in nodes.values():

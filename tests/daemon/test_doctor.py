@@ -15,7 +15,7 @@ from p2pgan.daemon import doctor
 from p2pgan.daemon.network.keys import AUTHORIZED, Keyring, create
 from p2pgan.daemon.network.sockets import Capabilities
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.up.supervisor import reserve_ports
+from tests.ports import free_addresses
 
 
 def found(findings: Iterator[doctor.Finding]) -> dict[str, doctor.Finding]:
@@ -88,14 +88,8 @@ def test_a_disk_that_is_full_or_slow_is_told(
 # -- ports -----------------------------------------------------------------------------------------
 
 
-def free_address() -> str:
-    held, (port,) = reserve_ports(1)
-    held[0].close()
-    return f"tcp://127.0.0.1:{port}"
-
-
 def test_two_that_stand_in_for_their_nodes_reach_each_other() -> None:
-    addresses = {"A": free_address(), "B": free_address()}
+    addresses = free_addresses("AB")
     places = [
         doctor.Place(node=node, address=addresses[node], neighbors={peer: addresses[peer]})
         for node, peer in (("A", "B"), ("B", "A"))
@@ -154,7 +148,7 @@ def test_an_address_of_another_machine_cannot_be_bound(monkeypatch) -> None:
 
 
 def test_nobody_there_is_told_with_what_to_do() -> None:
-    place = doctor.Place(node="A", address=None, neighbors={"B": free_address(), "C": None})
+    place = doctor.Place(node="A", address=None, neighbors=free_addresses("B") | {"C": None})
     assert doctor.stand_in(place)[0].verdict == "failed"
     refused = doctor.neighbor(place, "B", 30.0)
     assert refused.verdict == "warning"

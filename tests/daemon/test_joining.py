@@ -16,7 +16,7 @@ from p2pgan.daemon import joining
 from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up.processes import NodeProcesses
-from p2pgan.daemon.up.supervisor import UpOptions, gathered, reserve_ports
+from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError, OverlayError, P2PGanError, TransportError
 from p2pgan.gan.models import model
@@ -40,6 +40,7 @@ from p2pgan.record.schema import (
 )
 from tests.daemon.forked import node_start
 from tests.daemon.logs import bodies
+from tests.ports import free_port
 from tests.sites import write_sites
 
 CONFIG = RunConfig(
@@ -139,10 +140,9 @@ def test_an_overlay_that_is_none_is_refused() -> None:
 
 
 def test_nobody_listens() -> None:
-    held, (port,) = reserve_ports(1)
+    port = free_port()
     with pytest.raises(TransportError, match="refused"):
         joining.ask(f"tcp://127.0.0.1:{port}", timeout_s=600)
-    held[0].close()
 
 
 def test_nobody_answers() -> None:

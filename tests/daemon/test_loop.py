@@ -19,7 +19,6 @@ from p2pgan.daemon.health import NO_WAY_S, OPEN, Health
 from p2pgan.daemon.loop import HEALTH_S, POLL_MAX_S, NodeLoop, Services, Trainer
 from p2pgan.daemon.network.intake import RUBBISH_MAX
 from p2pgan.daemon.network.transport import ControlRequest, Transport
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.mixing.averaging import SumWeights
 from p2pgan.mixing.last_step import Voter
 from p2pgan.node.host import Ended
@@ -34,6 +33,7 @@ from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.settings import LastStepSettings, PeerSettings
 from p2pgan.record.schema import LinkChanged, PeerRefused, RoundFinished
 from tests.daemon.statistics import STATISTICS
+from tests.ports import free_addresses
 
 Until = Callable[[Callable[[], Any]], Any]
 
@@ -98,16 +98,13 @@ def start(tiny_work: Callable[..., Any]) -> Iterator[Callable[..., list[Node]]]:
     started: list[Node] = []
 
     def start_(names: str, run: str = "", **changes: Any) -> list[Node]:
-        held, ports = reserve_ports(len(names))
-        addresses = {n: f"tcp://127.0.0.1:{p}" for n, p in zip(names, ports, strict=True)}
+        addresses = free_addresses(names)
         starts, gate = changes.pop("starts", {}), changes.pop("gate", None)
         nodes = [
             Node(name, addresses, tiny_work(starts.get(name, 0.0)), **changes)
             for name in run or names
         ]
         started.extend(nodes)
-        for reserved in held:
-            reserved.close()
         for node in nodes:
             if gate is not None:
                 node.work.gate = partial(gate, node, nodes)

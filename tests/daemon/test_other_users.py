@@ -10,13 +10,13 @@ from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon import doctor, joining
 from p2pgan.daemon.startup import key_folder
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.errors import RecordError, TransportError
 from p2pgan.files import made_whole, write_atomic
 from p2pgan.plan.private_folder import keep_private
 from p2pgan.record.rundir import RunDirectory
 from tests.daemon.forked import node_start
 from tests.daemon.plans import pair
+from tests.ports import free_ports
 from tests.sites import write_sites
 
 QUICK = "--model mlp-digits --set score.scorer=random --set score.samples=16 --set score.times=1"
@@ -79,12 +79,12 @@ def test_who_makes_keys_unasked(tmp_path, settings, address, is_insecure, has_ke
 @pytest.mark.slow
 def test_only_their_own_user_can_join_daemons_on_own_images(tmp_path, monkeypatch, until):
     write_sites(tmp_path, {"a": (0, 1), "b": (0, 1), "late": (0, 1)})
-    held, ports = reserve_ports(2)
+    ports = free_ports(2)
     pair(tmp_path / "two.json", ports)
     address = f"tcp://127.0.0.1:{ports[0]}"
     words = f"--id {{0}} --data {{0}} --out run-{{0}} --overlay two.json -i 100000000 {QUICK}"
     a, b = (node_start(*words.format(node).split(), cwd=tmp_path) for node in "ab")
-    with held[0], held[1], a, b:
+    with a, b:
         until(lambda: "joined" in a.output)
         words = f"--join {address} --data late --out run-late"
         with node_start(*words.split(), cwd=tmp_path) as late:

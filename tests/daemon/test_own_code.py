@@ -11,10 +11,10 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.daemon import joining
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.results.saved import Run
 from tests.api.given import QUICK, pair
+from tests.ports import free_addresses
 
 pytestmark = pytest.mark.slow
 
@@ -28,11 +28,9 @@ def other():
 
 @pytest.fixture
 def graph():
-    held, ports = reserve_ports(2)
     graph = nx.path_graph(2)
-    nx.set_node_attributes(graph, {i: f"tcp://127.0.0.1:{ports[i]}" for i in graph}, "address")
-    with held[0], held[1]:
-        yield graph
+    nx.set_node_attributes(graph, free_addresses(graph), "address")
+    return graph
 
 
 @pytest.fixture(autouse=True)

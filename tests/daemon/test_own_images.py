@@ -10,13 +10,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.own import read_own
 from p2pgan.pixels import to_float
 from p2pgan.plan.images import unheard
 from p2pgan.results.saved import Run
 from tests.daemon.forked import node_start
+from tests.ports import free_ports
 from tests.sites import write_shaded, write_sites
 
 pytestmark = pytest.mark.slow
@@ -67,12 +67,11 @@ class Wiretap:
 
 @pytest.fixture
 def taps() -> Iterator[dict[str, Wiretap]]:
-    held, ports = reserve_ports(len(NODES))
+    ports = free_ports(len(NODES))
     made = {node: Wiretap(port) for node, port in zip(NODES, ports, strict=True)}
     yield made
-    for tap, reserved in zip(made.values(), held, strict=True):
+    for tap in made.values():
         tap.close()
-        reserved.close()
 
 
 def test_nothing_of_the_images_is_heard_or_logged(tmp_path: Path, taps: dict[str, Wiretap]) -> None:

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.daemon.up.supervisor import reserve_ports
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done, p2pgan, wait_until
+from tests.ports import free_ports
 
 pytestmark = pytest.mark.slow
 
@@ -22,16 +22,13 @@ def group(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     def make(names, options):
-        held, ports = reserve_ports(len(names))
-        for reserved in held:
-            running.enter_context(reserved)
+        ports = free_ports(len(names))
         sites = zip(names, ports, strict=True)
         lines = [done(f"keys new {n} --host 127.0.0.1:{port} --out {n}") for n, port in sites]
         Path("sites.txt").write_text("".join(lines))
         done(f"overlay new --sites sites.txt --out group.json {BRIEF} {options}")
 
         def start(name, *more):
-            held[names.index(name)].close()
             words = "--overlay", "group.json", "--keys", name, "--out", f"run-{name}"
             return running.enter_context(node_start(*words, *more))
 

@@ -14,11 +14,11 @@ from p2pgan.daemon import console, process
 from p2pgan.daemon.network import keys
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up.processes import Progress
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.notes import note
 from tests.daemon.forked import Forked, node_start
 from tests.daemon.plans import experiment_of, pair, plan_of
+from tests.ports import free_ports
 
 
 @pytest.mark.parametrize("count", [0, 1, console.WAITING_MAX, console.WAITING_MAX + 7])
@@ -87,7 +87,7 @@ def test_a_node_whose_terminal_is_held_while_it_waits_starts_with_the_others(
     tmp_path, monkeypatch, until
 ):
     monkeypatch.chdir(tmp_path)
-    held, ports = reserve_ports(2)
+    ports = free_ports(2)
     pair(tmp_path / "two.json", ports)
     words = [
         "--overlay",
@@ -99,7 +99,7 @@ def test_a_node_whose_terminal_is_held_while_it_waits_starts_with_the_others(
         "--set",
         "score.samples=8",
     ]
-    with held[0], held[1], Forked("-c", HELD, "node", "start", "--id", "a", *words) as a:
+    with Forked("-c", HELD, "node", "start", "--id", "a", *words) as a:
         until(lambda: "waiting for `b`" in a.output)
         with node_start("--id", "b", *words) as b:
             assert b.wait() == 0, b.output

@@ -9,10 +9,10 @@ import os
 import re
 import shlex
 import signal
-import socket
 import subprocess
 import sys
 import time
+from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
 from unittest.mock import patch
@@ -26,6 +26,7 @@ from p2pgan.mixing.algorithms import OWN_ALGORITHMS
 from p2pgan.mixing.robust import OWN_RULES
 from tests.daemon.forked import DEADLINE_S, Forked
 from tests.docs.pages import FILE_NAME, ROOT, blocks, files, prompts
+from tests.ports import free_port
 
 NOT_RUN = {
     "tools/demo": "installs packages",
@@ -113,7 +114,7 @@ class Terminal(ExitStack):
 
     def __init__(self):
         super().__init__()
-        self.jobs, self._addresses = [], {}
+        self.jobs, self._ports = [], defaultdict(free_port)
 
     def run(self, command):
         hosts = re.findall(r"(?<=://)[^:/ ]+|\d+(?:\.\d+){3}", command)
@@ -144,13 +145,7 @@ class Terminal(ExitStack):
         return self.enter_context(Forked("-m", *shlex.split(command)))
 
     def with_free_ports(self, command):
-        with ExitStack() as probes:
-
-            def free(address):
-                probe = probes.enter_context(socket.create_server(("127.0.0.1", 0)))
-                return self._addresses.setdefault(address[0], f"127.0.0.1:{probe.getsockname()[1]}")
-
-            return re.sub(r"127\.0\.0\.1:\d+", free, command)
+        return re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: str(self._ports[port[0]]), command)
 
 
 def _begins_a_run(command):

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.daemon.up.supervisor import reserve_ports
 from tests.daemon.forked import Forked
 from tests.docs.pages import blocks, prompts
 from tests.docs.terminal import done, wait_until
+from tests.ports import free_ports
 from tests.sites import write_sites
 
 TINY = "--set size=8 --set score.scorer=random --set score.times=1 --set score.samples=16"
@@ -34,7 +34,7 @@ class Servers(ExitStack):
     def __init__(self, root, monkeypatch):
         super().__init__()
         self.root, self._enter = root, monkeypatch.chdir
-        self._held, ports = reserve_ports(3)
+        ports = free_ports(3)
         self._places = {f"10.0.0.{3 + n}": f"127.0.0.1:{port}" for n, port in enumerate(ports)}
         self._nodes, self.results = [], []
 
@@ -44,8 +44,6 @@ class Servers(ExitStack):
         self._enter(self.root / machine)
         if command.startswith("p2pgan node start "):
             Path("group.json").write_bytes((self.root / "handed.json").read_bytes())
-            for reserved in self._held:
-                reserved.close()
             if machine == "c" and not self.results:  # the late site
                 first, _ = self._nodes[0]
                 wait_until(lambda: "waiting for `east` to start" in first.output, first)

@@ -12,12 +12,12 @@ import pytest
 from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.api.node_plan import plan_node
 from p2pgan.api.sources import Sources
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.overlay import files
 from p2pgan.overlay.group_file import slots_of
 from p2pgan.results.saved import Run
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done
+from tests.ports import free_ports
 from tests.released.archives import unpack
 from tests.released.killed import make_room
 
@@ -29,14 +29,12 @@ def _empty_folder(tmp_path, monkeypatch):
 
 def next_edition(iterations, data=None):
     """Moves both sites to free ports, trains the next edition, and returns what they print."""
-    held, ports = reserve_ports(2)
+    ports = free_ports(2)
     sites = zip("ab", ports, strict=True)
     lines = (done(f"keys new {site} --host 127.0.0.1:{port} --out {site}") for site, port in sites)
     Path("moved.txt").write_text("".join(lines))
     done(f"overlay new group.json --add moved.txt -i {iterations} --out group.json")
     assert not make_room("a", 8, "run-a")  # it was killed once while it converted its folder
-    for reserved in held:
-        reserved.close()
 
     def start(site):
         own = ("--data", f"{data}/{site}") if data else ()

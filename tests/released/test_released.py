@@ -19,12 +19,12 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.config.toml import read_settings, read_tables
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.record.reader import merged
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStopped
 from p2pgan.results.saved import Run
 from p2pgan.stored.settings import revision_of
+from tests.ports import free_ports
 from tests.released.archives import unpack
 from tools import make_released
 
@@ -149,13 +149,11 @@ def test_a_stored_daemon_goes_on(stored: Path) -> None:
     """Its settings, log, keys and checkpoint are those of the old version."""
     run = stored / "daemons"
     overlay = run / "overlay.json"  # somebody else may have the ports of that day
-    held, ports = reserve_ports(2)
+    ports = free_ports(2)
     fresh = iter(ports)
     overlay.write_text(
         re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda _: str(next(fresh)), overlay.read_text())
     )
-    for reserved in held:
-        reserved.close()
     result = CliRunner().invoke(app, ["up", "--resume", str(run), "--no-pictures"])
     assert result.exit_code == 0, result.output
     log = merged(RunDirectory(run).event_files())

@@ -16,12 +16,12 @@ from p2pgan.api.agreed_start import AgreedStart
 from p2pgan.api.edition_at_site import EditionAtSite
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.network.keys import own_pair
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.overlay import files
 from p2pgan.overlay.group_file import code_of, dials_out, settings_in, slots_of
 from p2pgan.stored.studies import study_in
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done, p2pgan
+from tests.ports import free_port
 from tests.released.archives import unpack
 from tests.released.killed import make_room
 
@@ -43,13 +43,12 @@ def go_on(options):
 
     Both sites have been killed once, `a` while it copied its run and `b` while it deleted it.
     """
-    (held,), (port,) = reserve_ports(1)
+    port = free_port()
     Path("a.txt").write_text(done(f"keys new a --host 127.0.0.1:{port} --out a/keys"))
     done(f"overlay new study --add a.txt -i 4 --out group.json {options}")
     assert not make_room("a", 1, "a")
     assert not make_room("b", 6, "study")
     assert not Path("study/run.toml").exists()
-    held.close()
 
     def start(site):
         own = ("--data", f"images/{site}", "--out", FOLDERS[site])

@@ -18,13 +18,13 @@ from p2pgan.daemon.network import sockets as descriptors
 from p2pgan.daemon.network import transport
 from p2pgan.daemon.network.sockets import MESSAGES_AT_ONCE
 from p2pgan.daemon.network.transport import ControlRequest, Transport
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.errors import OverlayError, TransportError
 from p2pgan.node.host import carry
 from p2pgan.node.wire import PATIENCE_S, START_WINDOW
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Chunk, Leave, LeaveAck, Ping
+from tests.ports import free_port
 from tools.reliability.faulty_link import FaultyLinks
 
 Until = Callable[[Callable[[], Any]], Any]
@@ -284,10 +284,9 @@ def test_a_neighbor_s_address_that_makes_no_sense_names_the_neighbor(tmp_path: P
 
 
 def test_the_name_of_a_host_can_be_bound(open_party: Callable[..., Party]) -> None:
-    (held,), (port,) = reserve_ports(1)
+    port = free_port()
     a = open_party(address=f"tcp://localhost:{port}")
     assert a.transport.address == f"tcp://127.0.0.1:{port}"
-    held.close()
 
 
 # -- limits ---------------------------------------------------------------------------------------

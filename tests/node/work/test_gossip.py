@@ -3,7 +3,6 @@
 import dataclasses
 import multiprocessing
 import queue
-import socket
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +32,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.types import NETS, Net
 from tests.node.seats import SEALED, contents, seat_of
+from tests.ports import free_addresses
 from tests.sim.lockstep.untrained import small_plan
 
 
@@ -550,13 +550,9 @@ QUIET = {"progress": False, "score": {"samples": 20, "every": 0}}
 @pytest.fixture
 def overlay():
     """Two nodes, of which the second never starts."""
-    with socket.socket() as first, socket.socket() as second:
-        graph = nx.path_graph(2)
-        for node, held in enumerate((first, second)):
-            held.bind(("127.0.0.1", 0))
-            graph.nodes[node]["address"] = f"tcp://127.0.0.1:{held.getsockname()[1]}"
-        first.close()
-        yield graph
+    graph = nx.path_graph(2)
+    nx.set_node_attributes(graph, free_addresses(graph), "address")
+    return graph
 
 
 @pytest.mark.slow
