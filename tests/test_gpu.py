@@ -222,6 +222,9 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
         "step.WARM_UP": 3,
         "step._UNPAIRED_FROM": 0,
         "step._UNPAIRED_BY": 1,
+        "critic.START": 0,
+        "critic._VIEWS": 16,
+        "transport._power": lambda matrix, _: matrix,
     }.items():
         monkeypatch.setattr(f"p2pgan.gan.joint.{name}", value)
     for name in ("_CLUSTERED_MAX", "_CLUSTERED_OF_CLASS_MIN"):

@@ -237,17 +237,31 @@ class Examples:
         chosen: np.ndarray = places[order[np.lexsort((order, ranks))[:most]]]
         return chosen
 
-    def batch(self, rng: np.random.Generator, count: int) -> Described:
-        """Draws images at random."""
-        return self.batch_with_masks(rng, count)[0]
+    def evenly_by_patient(self, rng: np.random.Generator, count: int, least: int) -> np.ndarray:
+        """Returns about `count` indices into `images`, with the classes in training's proportions.
 
-    def batch_with_masks(
-        self, rng: np.random.Generator, count: int
-    ) -> tuple[Described, Tensor | None]:
-        """Draws images at random, and returns their masks too, if they have any."""
+        The chosen patients of a class occur equally often, however many images they have. A class
+        has at least `least` of them, or is left out.
+        """
+        chosen: list[int] = []
+        for places, chance in zip(*self._classes, strict=True):
+            patients, wanted = self.patients[places], max(least, round(count * chance))
+            known = rng.permutation(np.unique(patients))[:wanted]
+            for patient in known if len(known) >= least else ():
+                own = rng.permutation(places[patients == patient])
+                chosen += np.resize(own, round(wanted / len(known))).tolist()
+        indices: np.ndarray = self.shard[chosen]
+        return indices
+
+    def drawn(self, rng: np.random.Generator, count: int) -> np.ndarray:
+        """Draws the indices of a batch at random."""
         members, chances = self._classes
         classes = rng.choice(len(members), count, p=chances)
-        indices = self.shard[[rng.choice(members[one]) for one in classes]]
+        indices: np.ndarray = self.shard[[rng.choice(members[one]) for one in classes]]
+        return indices
+
+    def batch(self, indices: np.ndarray) -> tuple[Described, Tensor | None]:
+        """Returns some images, and their masks if they have any."""
         masks = None if self.masks is None else to_device(self.masks[indices], self.device).long()
         return self._described(indices), masks
 

@@ -17,6 +17,7 @@ from p2pgan.config.model_kind import ModelKind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.cohort import Cohort, adam_of
 from p2pgan.gan.hardware import arithmetic
+from p2pgan.gan.joint import critic
 from p2pgan.gan.joint.conditioning import Describer, Stages
 from p2pgan.gan.joint.disagreement import ITERATIONS_MIN, findings, taught_classes
 from p2pgan.gan.joint.discriminator import JointDiscriminator
@@ -32,6 +33,7 @@ from p2pgan.gan.joint.tuned import TunedGenerator
 from p2pgan.gan.losses import loss
 from p2pgan.gan.model import Model
 from p2pgan.gan.modules.layer import ModuleNetwork
+from p2pgan.gan.scoring import dino, resnet
 from p2pgan.gan.sites.building import model_from
 from p2pgan.gan.sites.family import Family, Finding, Setup, SiteImages
 from p2pgan.gan.sites.groups import AGE_UNIT, SIZE_UNIT, WARM_UP, SizeTable
@@ -80,6 +82,7 @@ class JointFamily(Family):
         config = setup.config
         assert config.batch_size is not None
         assert config.exchange_every is not None
+        weights = resnet.fetched(dino.WEIGHTS, self.model.name)
         return JointTask(
             nodes=[*setup.data.shards],
             examples=self.examples(config, setup.data, setup.device),
@@ -91,6 +94,7 @@ class JointFamily(Family):
             batch=config.batch_size,
             period=config.exchange_every,
             precision=config.train.precision,
+            dino=partial(critic.frozen_dino, weights, setup.device, config.train.precision),
             has_pairs=config.exchange.draw == "pairs",
             inherited=None if setup.given is None else self.site_table(setup.given),
         )
@@ -135,6 +139,12 @@ class JointFamily(Family):
     def skip_start(self, cohort: Cohort) -> None:
         super().skip_start(cohort)
         cast(JointTask, cohort.task).skip_early_steps()
+
+    def slowdown(self, config: RunConfig) -> tuple[int, float]:
+        if not recipe_of(config).has_critic or config.algorithm == "md-gan":
+            return 0, 1.0
+        batch = config.batch_size or self.model.batch_size
+        return 0 if config.start_from else critic.START // batch, critic.SLOWDOWN
 
     def probe(self, generator_V: Tensor) -> Tensor:
         """Returns images, since Shampoo magnifies rounding in directions that no image shows."""

@@ -12,6 +12,8 @@ from typing import Final, NamedTuple, TypeVar
 import torch
 from torch import Tensor
 
+from p2pgan.gan.joint.critic import Sighting
+
 LANES_MAX: Final = 2
 """With each further lane, a step would use older gradients."""
 
@@ -25,6 +27,8 @@ class Gradients(NamedTuple):
     of_judge: Sequence[Tensor]
     loss_g: Tensor
     of_generator: Sequence[Tensor]
+    sighting: Sighting | None = None
+    """What the second critic has seen."""
 
 
 class Lanes(NamedTuple):

@@ -130,7 +130,7 @@ class JointCritic:
     ) -> tuple[list[Tensor], dict[str, Tensor], Tensor | None]:
         """Returns the discriminator's losses, the decoder's, and any masks that fit the batch."""
         examples, (view, uniforms) = self.examples, self._blends.view(self.rng)
-        real, masks_BHW = examples.batch_with_masks(self.rng, len(fake.images))
+        real, masks_BHW = examples.batch(examples.drawn(self.rng, len(fake.images)))
         sights = [examples.sight(one, iter(uniforms)) for one in (real, fake)]
         of_real, of_fake = map(examples.whitened, sights)
         looks = self._blends.look(fake, view), examples.look(fake, of_fake)

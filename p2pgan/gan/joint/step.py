@@ -2,7 +2,7 @@
 
 In each iteration the decoder reconstructs a batch of the site's images from their descriptions, and
 the prior takes a step toward the site's clusters. The losses are those of its `Recipe`, except
-in a short warm-up, which is a regression on pixels.
+in a short warm-up, which is a regression on pixels. Later the second critic joins them.
 
 A decoder that only ever reconstructs a few hundred images turns the new descriptions of the prior
 into blends of them. As a site trains on, more of its batch is therefore unpaired: such an image is
@@ -21,7 +21,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.hardware import arithmetic
-from p2pgan.gan.joint import masks, rates, replay
+from p2pgan.gan.joint import critic, masks, rates, replay
 from p2pgan.gan.joint.descent import Decay, Descent
 from p2pgan.gan.joint.examples import Described, Examples
 from p2pgan.gan.joint.lanes import Gradients, Lanes, lanes_on
@@ -79,6 +79,7 @@ class _Drawn(NamedTuple):
     flow: Flow
     replayed: ReplayBatch | None
     is_warming_up: bool
+    glance: critic.Glance | None
 
 
 def _paired(examples: Examples, batch: int, steps: int) -> int:
@@ -99,6 +100,7 @@ class _Learner:
         "kept": "kept",
         "attendance": "attendance",
         "tenure": "tenure",
+        "critic": "critic",
     }
 
     def __init__(self, examples: Examples, slot: int, descent: Descent, period: int) -> None:
@@ -109,6 +111,7 @@ class _Learner:
         self.taught: Clusters | None = None
         """The Gaussians that the prior learns in the next iterations."""
         self.tenure = Tenure()
+        self.critic = critic.Critic()
         self.drift_P = torch.zeros_like(descent.change_P)
         """The sum of the site's steps in this round."""
         self.momentum = OuterMomentum()
@@ -137,6 +140,8 @@ class JointTask:
     period: int
     """The iterations between two exchanges of the generator."""
     precision: str
+    dino: Callable[[], critic.Network]
+    """Loads the second critic's network."""
     has_pairs: bool = False
     """Whether the sites merge fresh networks in pairs."""
     inherited: SiteTable | None = None
@@ -162,7 +167,8 @@ class JointTask:
         if state:
             learner = self._learners[node]
             saved = unpacked(state, learner.drift_P.device)
-            learner.momentum = OuterMomentum()  # it stays at rest if the state has none
+            # These begin afresh if the state has none.
+            learner.momentum, learner.critic = OuterMomentum(), critic.Critic()
             restored(learner, saved)
 
     def skip_early_steps(self) -> None:
@@ -277,6 +283,9 @@ class JointTask:
         if learner.taught is None:
             weights, sizes_KS = descent.named(tensors), recordable(table.sizes_KS1)[..., 0]
             learner.taught = taught_clusters(learner.examples, weights, sizes_KS, rngs[0])
+        is_ripe = not is_warming_up and table.iterations() * self.batch >= critic.START
+        if is_ripe and learner.examples.recipe.has_critic:
+            learner.critic.study(learner.examples, self.dino(), count * self.batch)
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
         found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
         has_decay = learner.examples.recipe.has_decay
@@ -284,6 +293,8 @@ class JointTask:
         for gradients in found:
             if gradients.of_judge:
                 judge.step(gradients.of_judge)
+            if gradients.sighting:
+                learner.critic.note(gradients.sighting)
             factor = self._factor(learner)
             descent.step(tensors, gradients.of_generator, self.rate, lanes, factor, decay)
             learner.drift_P += descent.change_P
@@ -349,7 +360,8 @@ class JointTask:
 
     def _drawn(self, learner: _Learner, rng: np.random.Generator, *, is_warming_up: bool) -> _Drawn:
         examples = learner.examples
-        real, masks_BHW = examples.batch_with_masks(rng, self.batch)
+        indices = examples.drawn(rng, self.batch)
+        real, masks_BHW = examples.batch(indices)
         noise_BZ = normal(rng, self.batch, self.generator.NOISE, like=real.images)
         uniforms = torch.from_numpy(rng.random((6, 1, 1), np.float32))
         uniforms[0] = (2 * uniforms[0] - 1).clamp(min=0)  # zooming blurs, so half go without
@@ -364,7 +376,8 @@ class JointTask:
         asked_BD, shown_BD = examples.varied(rng, real, paired)
         view = uniforms, int(rng.choice(examples.recipe.orientations))
         inputs = paired, asked_BD, shown_BD, noise_BZ
-        return _Drawn(real, masks_BHW, *inputs, *view, flow, replayed, is_warming_up)
+        glance = learner.critic.glance(rng, examples.labels[indices])
+        return _Drawn(real, masks_BHW, *inputs, *view, flow, replayed, is_warming_up, glance)
 
     def _gradients(
         self, learner: _Learner, tensors: Sequence[Tensor], judge: Bound, drawn: _Drawn
@@ -378,6 +391,9 @@ class JointTask:
             return Gradients(
                 images.new_zeros(()), (), *descended(losses, tensors, examples.recipe.weights)
             )
+        sighting = None
+        if drawn.glance:
+            images, sighting = learner.critic.attached(images, drawn.glance)
         fake = real._replace(images=images)
         sights = [
             examples.sight(one, iter(drawn.uniforms), drawn.orientation) for one in (real, fake)
@@ -407,9 +423,8 @@ class JointTask:
                 fitting_BHW = masks.wanted_masks(judge.module, sights[1], painted_BHW)
                 losses["masks"] = masks.misfit(logits, fitting_BHW)
         of_judge = torch.autograd.grad([loss_d, *of_segmenters], judge.trained, retain_graph=True)
-        return Gradients(
-            loss_d.detach(), of_judge, *descended(losses, tensors, examples.recipe.weights)
-        )
+        loss_g, of_generator = descended(losses, tensors, examples.recipe.weights)
+        return Gradients(loss_d.detach(), of_judge, loss_g, of_generator, sighting)
 
     def _made(
         self, examples: Examples, weights: Weights, drawn: _Drawn

@@ -124,6 +124,10 @@ class Family:
         """Makes the next iterations of a new cohort take as long as later ones, to time them."""
         self.skip_warm_up(cohort)
 
+    def slowdown(self, config: RunConfig) -> tuple[int, float]:
+        """Returns the iteration from which a run is slower than that trial, and by what factor."""
+        return 0, 1.0
+
     def probe(self, generator_V: Tensor) -> Tensor:
         """Returns values on the CPU that a few steps change alike on every device."""
         return generator_V[: self.model.generator.parameters].cpu().clone()

@@ -155,7 +155,7 @@ class Site:
         """Returns the loss of the heads with its gradients, and then those of the generator."""
         net, weights, examples = self.generator, self.weights, self.examples
         batch, losses = self.config.batch_size, {}
-        (real, masks), noise = examples.batch_with_masks(rng, batch), normal(rng, batch, 64)
+        (real, masks), noise = examples.batch(examples.drawn(rng, batch)), normal(rng, batch, 64)
         view = torch.tensor(rng.random((6, 1, 1), "f"))
         view[0] = relu(2 * view[0] - 1)  # half of the batches are not zoomed
 

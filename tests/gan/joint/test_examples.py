@@ -32,14 +32,14 @@ def test_only_a_class_with_fewer_patients_than_the_limit_has_a_share():
 def test_classes_are_drawn_more_evenly_than_their_sizes(counts, pools, weights):
     examples, wanted = examples_of(counts, pools=pools), np.divide(weights, sum(weights))
     assert examples.clusters.chances_G == pytest.approx(wanted)
-    labels = examples.batch(np.random.default_rng(0), 1000).labels_B
+    labels = examples.batch(examples.drawn(np.random.default_rng(0), 1000))[0].labels_B
     assert (labels.bincount() / 1000).tolist() == pytest.approx(wanted, abs=0.04)
 
 
 def test_a_batch_has_the_sites_own_images_with_their_descriptions_and_labels():
     examples = examples_of([3, 3])
     known = {to_float(image).tobytes(): index for index, image in enumerate(examples.images)}
-    batch = examples.batch(np.random.default_rng(0), 60)
+    batch = examples.batch(examples.drawn(np.random.default_rng(0), 60))[0]
     indices = [known[image.numpy().tobytes()] for image in batch.images]
     assert {*indices} == {*examples.shard}
     assert batch.labels_B.tolist() == examples.labels[indices].tolist()
@@ -61,7 +61,7 @@ def test_clusters_are_divided_only_while_each_keeps_the_sites_least_patients():
 
 def test_an_unpaired_image_keeps_only_its_tone_and_margin_and_is_shown_as_its_cluster():
     examples, rng = examples_of([6, 6]), np.random.default_rng(0)
-    real = examples.batch(rng, 5)
+    real = examples.batch(examples.drawn(rng, 5))[0]
     own = real.descriptions_BD.clone()
     asked, shown = examples.varied(rng, real, 2)
     is_drawn = torch.zeros(5, DESCRIBED, dtype=torch.bool)
@@ -93,6 +93,6 @@ def test_class_means_are_rounded_so_that_they_identify_no_image():
 
 def test_the_frozen_network_sees_a_batch_in_the_orientation_that_is_asked_for():
     examples = examples_of([6])
-    batch = examples.batch(np.random.default_rng(0), 2)
+    batch = examples.batch(examples.drawn(np.random.default_rng(0), 2))[0]
     (upright,), (turned,) = (examples.seen(batch, iter(torch.zeros(3, 1, 1)), n) for n in (0, 5))
     torch.testing.assert_close(turned, oriented(upright, 5), atol=1e-4, rtol=0)

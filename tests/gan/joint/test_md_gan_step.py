@@ -25,7 +25,7 @@ def test_a_worker_answers_each_stage_and_trains_its_heads_only_after_the_warm_up
     )
     rng = np.random.default_rng(0)
     critic = JointCritic(examples=examples, loss=loss("hinge"), precision="float32", rng=rng)
-    answer, loss_d, loss_g = critic.answer(judge, stage, examples.batch(rng, 2))
+    answer, loss_d, loss_g = critic.answer(judge, stage, examples.batch(examples.drawn(rng, 2))[0])
     assert answer.gradient.any() == bool(loss_g) == (stage is not Stage.BLANK)
     assert len(steps) == bool(loss_d) == (stage is Stage.FULL)
     assert answer.sizes_K1.equal(examples.sizes_K1)

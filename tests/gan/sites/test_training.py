@@ -13,6 +13,7 @@ import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
+from p2pgan.gan.joint import critic, transport
 from p2pgan.gan.joint import step as joint_step
 from p2pgan.gan.joint.lanes import Lanes
 from p2pgan.gan.joint.momentum import outer_share
@@ -57,6 +58,16 @@ def unpaired(no_warm_up, monkeypatch):
     """Makes a site train from its first step as it does late in a long run."""
     monkeypatch.setattr(joint_step, "_UNPAIRED_FROM", -2)
     monkeypatch.setattr(joint_step, "_UNPAIRED_BY", -1)
+
+
+@pytest.fixture
+def early_critic(monkeypatch):
+    """The second critic begins in the fifth iteration, and has soon studied its few views."""
+    settings = {"START": 8, "_VIEWS": 16, "_PART": 2, "_RAMP": 1}
+    for name, value in settings.items():
+        monkeypatch.setattr(critic, name, value)
+    monkeypatch.setattr(transport, "_REFRESH", 5)
+    monkeypatch.setattr(joint_step, "WARM_UP", 3)
 
 
 def simulate(sites, **settings):
@@ -255,14 +266,27 @@ def test_two_cores_share_each_step_of_a_large_batch(sites):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("early_critic")
+@pytest.mark.parametrize("threads", [1, 2])
+def test_the_second_critic_changes_the_steps_once_it_has_studied(plan, monkeypatch, threads):
+    with calls_on(1):
+        early, late = (trained(plan, iterations, threads) for iterations in (4, 8))
+        monkeypatch.setattr(joint_step, "lanes_on", lambda *_: nullcontext(Lanes(threads, None)))
+        assert torch.equal(late, trained(plan, 8))
+    monkeypatch.setattr(critic, "START", 10**6)
+    assert torch.equal(early, trained(plan, 4))
+    assert not torch.equal(late, trained(plan, 8))
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("early_critic")
 def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):
-    monkeypatch.setattr(joint_step, "WARM_UP", 3)
     monkeypatch.setattr(joint_step, "_UNPAIRED_FROM", 18)
     monkeypatch.setattr(joint_step, "_UNPAIRED_BY", 36)
     settings = {"exchange_every": 2, "final": "none"}
-    whole = simulate(sites, iterations=8, **settings)
-    simulate(sites, iterations=6, out=tmp_path / "run", **settings)
-    resumed = p2pgan.simulate(resume=tmp_path / "run", iterations=8, progress=False)
+    whole = simulate(sites, iterations=12, **settings)
+    simulate(sites, iterations=10, out=tmp_path / "run", **settings)
+    resumed = p2pgan.simulate(resume=tmp_path / "run", iterations=12, progress=False)
     for node in ("0", "1"):
         one, other = (Run.open(run.path).checkpoint(node) for run in (whole, resumed))
         assert torch.equal(one.generator, other.generator)
