@@ -41,7 +41,7 @@ TABLES = (
 
 CACHES = {
     "p2pgan.cli.terminal": "_console",
-    "p2pgan.dashboard.cards.samples": "_real_sheet",
+    "p2pgan.dashboard.cards.samples": "real_sheet",
     "p2pgan.data.datasets": "_read_csv",
     "p2pgan.data.images.tiff": "is_installed",
     "p2pgan.data.images.dicom": "is_installed",

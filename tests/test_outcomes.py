@@ -16,7 +16,7 @@ from p2pgan.cli.app import app
 from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.gan.checkpoint import about_of
-from p2pgan.record.closing import outcome_lines
+from p2pgan.record.problems import outcome_lines
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import PeerRefused, RunOutcome
 from p2pgan.sim.virtual.faults import Outage

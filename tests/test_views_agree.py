@@ -11,7 +11,7 @@ import pytest
 from p2pgan import open as open_run
 from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.state.watched import WatchedRun
-from p2pgan.record.closing import traffic_text
+from p2pgan.record.problems import traffic_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.wording import bytes_text, duration_text, figure_text
 from p2pgan.views.report.page import report

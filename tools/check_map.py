@@ -29,7 +29,7 @@ import typer
 from PIL import Image
 from playwright.sync_api import Page, sync_playwright
 
-from p2pgan.dashboard.state.rows import thinned
+from p2pgan.dashboard.state.timeline import thinned
 from p2pgan.overlay import files
 from p2pgan.overlay.generate import families, generate
 from p2pgan.overlay.graph import Overlay

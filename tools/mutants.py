@@ -50,8 +50,8 @@ PARTS: Final = {
         ),
     ),
     "outcome": (
-        "record/outcome.py record/problems.py record/closing.py record/result.py",
-        "record/test_outcome.py record/test_closing.py sim/virtual/test_endings.py",
+        "record/outcome.py record/problems.py",
+        "record/test_outcome.py record/test_problems.py sim/virtual/test_endings.py",
     ),
     "handshake": (
         "protocol/links/handshake.py",

@@ -27,11 +27,10 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 import p2pgan
-from p2pgan.dashboard.access import HEADERS, Access
-from p2pgan.dashboard.answers import Json
+from p2pgan.dashboard.access import HEADERS, Access, listen
 from p2pgan.dashboard.cards.glance import Glance
-from p2pgan.dashboard.catalog import Catalog
-from p2pgan.dashboard.server import Dashboard, listen
+from p2pgan.dashboard.run_list import Catalog
+from p2pgan.dashboard.server import Dashboard, Json
 from p2pgan.dashboard.state.watched import drawing_of
 from p2pgan.record.verdict import Ranked
 

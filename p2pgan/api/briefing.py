@@ -19,7 +19,7 @@ from p2pgan.plan.promise import notice
 from p2pgan.plan.reading import has_own
 from p2pgan.plan.scoring_time import CLOSING_SCORINGS, sample_s
 from p2pgan.plan.traffic_formulas import communication
-from p2pgan.record.young import too_short
+from p2pgan.record.verdict import too_short
 from p2pgan.results.gaps import shortness
 from p2pgan.results.mask_check import route_lines
 from p2pgan.text.escaping import printable

@@ -41,7 +41,7 @@ from p2pgan.plan.min_patients import (
 )
 from p2pgan.plan.reading import check_labeled, read_sites, wanted_shape
 from p2pgan.plan.resolver import best_settings
-from p2pgan.record.closing import disagreement_text
+from p2pgan.record.problems import disagreement_text
 from p2pgan.record.schema import Disagreement
 from p2pgan.results.gaps import disagreements
 from p2pgan.views.pictures import png, rows_figure

@@ -40,7 +40,7 @@ from p2pgan.plan.known_failures import foreseen_failure
 from p2pgan.plan.overlay_defaults import with_overlay_properties
 from p2pgan.plan.prepare import prepare_all, with_model
 from p2pgan.plan.scoring_time import sample_s, scores_in_time
-from p2pgan.record.young import too_short
+from p2pgan.record.verdict import too_short
 from p2pgan.text.wording import left_text
 
 

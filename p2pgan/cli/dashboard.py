@@ -133,7 +133,7 @@ def _leading_to(url: str) -> str:
 
 
 def _check_address(host: str, port: int, url: str | None, prefix: str | None) -> None:
-    from p2pgan.dashboard.server import is_loopback
+    from p2pgan.dashboard.access import is_loopback
 
     if url is not None and prefix is not None:
         raise ConfigError(

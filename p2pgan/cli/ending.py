@@ -66,7 +66,7 @@ def print_ending(
 
 def _following(directory: "RunDirectory", summary: Mapping[str, Any], command: str) -> str:
     from p2pgan.config.scorers import OF_SINGLE
-    from p2pgan.record.closing import next_command
+    from p2pgan.record.problems import next_command
     from p2pgan.stored.summaries import outcome_in
 
     outcome = outcome_in(summary)

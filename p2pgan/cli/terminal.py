@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import typer
 
+from p2pgan.record.order import RecordClock
 from p2pgan.text.advice import reworded
 from p2pgan.text.escaping import printable
-from p2pgan.views.clock import RecordClock
 
 if TYPE_CHECKING:
     from rich.console import Console

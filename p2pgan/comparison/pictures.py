@@ -14,8 +14,6 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from p2pgan.comparison.cells import is_telling
-from p2pgan.comparison.costs import goal_of
 from p2pgan.comparison.curves import (
     Curves,
     Point,
@@ -23,6 +21,7 @@ from p2pgan.comparison.curves import (
     SeedRange,
     Value,
     after_last_step,
+    goal_of,
     iterations,
     megabytes,
     over_seeds,
@@ -50,6 +49,7 @@ from p2pgan.comparison.panels import (
     series_of,
 )
 from p2pgan.comparison.read import GridResults, Group
+from p2pgan.comparison.tables import is_telling
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, new_figure, short, styled
 from p2pgan.views.pictures import draw_line, from_zero
 

@@ -1,16 +1,51 @@
-"""The table that says which way of training is best for a user's images, and what each costs."""
+"""The sections that open a comparison: the ranking, contests, differing settings and costs."""
 
 import math
-from collections.abc import Callable, Iterator, Sequence
-from typing import Final, NamedTuple
+import statistics
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
 
-from p2pgan.comparison.cells import aligned_table, has_costs, median_text, metric_text, share_text
-from p2pgan.comparison.contests import COPIES, flaw_of, lacks_tests, scored_alike
-from p2pgan.comparison.pooling import ALONE, is_pool, with_pools
-from p2pgan.comparison.read import GridResults, Group, median_of
-from p2pgan.comparison.tables import REAL, varied_texts
+from p2pgan.comparison.contests import (
+    COPIES,
+    FALSE_ALARM,
+    NEGLIGIBLE,
+    Contest,
+    Entry,
+    Gap,
+    flaw_of,
+    lacks_tests,
+    scored_alike,
+)
+from p2pgan.comparison.curves import FACTORS, Cost, Curves, rated_groups
+from p2pgan.comparison.directory import Clock, ComparisonDirectory, decides_runs
+from p2pgan.comparison.grid import AXES, irrelevant
+from p2pgan.comparison.read import (
+    ALONE,
+    GridResults,
+    Group,
+    is_pool,
+    median_of,
+    with_pools,
+)
+from p2pgan.comparison.tables import (
+    REAL,
+    aligned_table,
+    has_costs,
+    markdown_table,
+    median_text,
+    metric_text,
+    share_text,
+    value_text,
+    varied_texts,
+)
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import keys, value_of
+from p2pgan.errors import ConfigError
+from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.plan.resume import stored_config
 from p2pgan.text.escaping import markdown_code, markdown_text
-from p2pgan.text.wording import bytes_text, figure_text, number_text
+from p2pgan.text.wording import bytes_text, count_text, figure_text, number_text
 
 _CENTRAL: Final = "centralised"
 
@@ -153,3 +188,260 @@ def _model_of(group: Group) -> str:
     names = (row.settings.get("model") for row in group.rows)
     planned = cell.vary.get("model") or cell.defaults.get("model", "")
     return markdown_text(next(filter(None, names), planned))
+
+
+# --------------------------------------------------------------------------------------------------
+# Finds the settings in which the runs of a comparison differ, from their `run.toml`.
+
+_OF_TIME: Final = ("iterations", "score.every")
+"""The keys that follow from a limit of processor time."""
+
+_LISTED_MAX: Final = 3
+"""Longer lists, such as the names of the classes, are only counted."""
+
+
+class Difference(NamedTuple):
+    """The values that a group of runs has for the settings in which the groups differ."""
+
+    group: Group
+    settings: dict[str, Any]
+    """The values by dotted key, without the keys that the algorithm does not read."""
+
+    def to_dict(self) -> dict[str, Any]:
+        group = self.group
+        names = {"method": group.name, "nodes": group.nodes, "vary": dict(group.vary)}
+        return {**names, "settings": self.settings}
+
+
+def differences_of(comparison: GridResults, directory: ComparisonDirectory) -> list[Difference]:
+    """Returns the settings that differ besides the axes, for each group that has a readable run."""
+    manifest, found = comparison.manifest, []
+    axes = {*AXES, *manifest.vary, *(_OF_TIME if manifest.minutes else ())}
+    for group in comparison.groups:
+        for row in group.whole[:1]:
+            with suppress(ConfigError):  # the results report a damaged run
+                config = stored_config(directory.run(row.cell))
+                found.append(Difference(group, _read_settings(config, axes, manifest.clock)))
+    differing = [
+        key
+        for key in keys()
+        if len({repr(one.settings[key]) for one in found if key in one.settings}) > 1
+    ]
+    return [
+        Difference(group, {key: settings[key] for key in differing if key in settings})
+        for group, settings in found
+        if differing
+    ]
+
+
+def _read_settings(config: RunConfig, axes: set[str], clock: Clock) -> dict[str, Any]:
+    """Returns the settings that affect a run, except for `axes`. Own algorithms are like gossip."""
+    chosen = ALGORITHMS.get(config.algorithm, ALGORITHMS["gossip"])
+    left_out = axes | irrelevant(chosen, config, clock)
+    values = {key: value_of(config, key) for key in keys() if decides_runs(key, clock)}
+    values["score.scorer"] = config.scorer
+    return {key: value for key, value in values.items() if key not in left_out}
+
+
+def differences_text(differences: Sequence[Difference]) -> str:
+    """Returns a Markdown table with a row for each setting; runs that agree share a column."""
+    if not differences:
+        return ""
+    columns: dict[str, list[Difference]] = {}
+    for one in differences:
+        columns.setdefault(repr(one.settings), []).append(one)
+    header = [
+        markdown_text("; ".join(dict.fromkeys(_name(one, differences) for one in alike)))
+        for alike in columns.values()
+    ]
+    rows = [
+        [f"`{key}`", *(_text(alike[0].settings, key) for alike in columns.values())]
+        for key in keys()
+        if any(key in one.settings for one in differences)
+    ]
+    note = "A dash marks a setting that the algorithm does not read."
+    table = aligned_table(["setting", *header], rows)
+    has_dash = any("-" in row for row in rows)
+    return "\n\n".join(["## Settings in which the runs differ", table, *[note] * has_dash])
+
+
+def _name(one: Difference, differences: Sequence[Difference]) -> str:
+    """Returns the method's name, and those of its axes along which its settings differ."""
+    own = [other for other in differences if other.group.name == one.group.name]
+
+    def matters(key: str) -> bool:
+        rest = {name: value for name, value in _axes(one).items() if name != key}
+        alike = (other for other in own if rest.items() <= _axes(other).items())
+        return any(other.settings != one.settings for other in alike)
+
+    axes = {key: value for key, value in _axes(one).items() if matters(key)}
+    namesakes = (other for other in own if axes.items() <= _axes(other).items())
+    if any(other.settings != one.settings for other in namesakes):  # axes that change together
+        axes = _axes(one)
+    return ", ".join([one.group.name, *(f"{key}={value}" for key, value in axes.items())])
+
+
+def _axes(one: Difference) -> dict[str, Any]:
+    return {"nodes": one.group.nodes, **one.group.vary}
+
+
+def _text(settings: dict[str, Any], key: str) -> str:
+    value = settings.get(key, "-")
+    if isinstance(value, tuple):
+        value = f"{len(value)} names" if len(value) > _LISTED_MAX else ", ".join(map(str, value))
+    if isinstance(value, bool):
+        return str(value).lower()
+    return "unset" if value is None else value_text(value) or "none"
+
+
+_FLAWS = {"copies": "cannot win: it copies", "diverged": "cannot win: it diverged"}
+
+
+def contests_text(comparison: GridResults, contests: Sequence[Contest]) -> str:
+    """Returns a sentence and a table for each contest; empty if there is none."""
+    if not contests:
+        return ""
+    parts = ["## Which differences are beyond chance"]
+    if not any(_has_spread(one) or any(e.flaw for e in one.entries) for one in contests):
+        contests = contests[:1]  # with one seed, all would say the same
+    for contest in contests:
+        if contests[1:] and contest.among:
+            parts.append(_heading(contest))
+        parts.append(_sentence(contest))
+        if _has_spread(contest):
+            parts.append(_table(comparison, contest))
+    return "\n\n".join(filter(None, [*parts, " ".join(_notes(comparison, contests))]))
+
+
+def _has_spread(contest: Contest) -> bool:
+    return any(one.gap and one.gap.seeds > 1 for one in contest.entries)
+
+
+def _heading(contest: Contest) -> str:
+    return "### " + ", ".join(f"{key} {value_text(value)}" for key, value in contest.among.items())
+
+
+def _sentence(contest: Contest) -> str:
+    leader, *others = contest.entries
+    name = markdown_code(leader.name)
+    undecided = [one for one in others if not (one.flaw or (one.gap and one.gap.low > 0))]
+    if leader.flaw:
+        return "There is no winner, because each one copies its training images or has diverged."
+    if all(one.flaw for one in others):
+        words = f"Only {name} neither copies its training images nor has diverged."
+    elif contest.winner:
+        words = f"**{name} wins.**"
+    elif all(one.gap and one.gap.seeds == 1 for one in undecided):
+        words = (
+            "There is no winner: one seed cannot tell a difference from chance. Try `--seeds 3`."
+        )
+    else:
+        words = f"There is no winner: the seeds cannot tell {name} from {_names(undecided, 'or')}."
+    copying = [one for one in others if one.flaw == "copies"]
+    return words + (f" Training images are copied by {_names(copying, 'and')}." if copying else "")
+
+
+def _names(entries: Sequence[Entry], word: str) -> str:
+    *first, last = (markdown_code(one.name) for one in entries)
+    return f"{', '.join(first)} {word} {last}" if first else last
+
+
+def _table(comparison: GridResults, contest: Contest) -> str:
+    has_copies = COPIES in comparison.figures
+    rows = [
+        [
+            markdown_text(one.name),
+            metric_text(one.group, f"{comparison.judged}.fid.mean"),
+            *[metric_text(one.group, COPIES)] * has_copies,
+            _gap_text(one.gap) if one.gap else "",
+            _verdict(one) if place else _FLAWS.get(one.flaw, ""),
+        ]
+        for place, one in enumerate(contest.entries)
+    ]
+    return aligned_table(
+        ["", "FID", *["copies"] * has_copies, "above the first, by seed", "verdict"], rows
+    )
+
+
+def _gap_text(gap: Gap) -> str:
+    decimals = 1 if abs(gap.mean) < 0.01 else 0
+    mean, low, high = (
+        f"{one:+,.{decimals}%}" if gap.is_relative else number_text(one)
+        for one in (gap.mean, gap.low, gap.high)
+    )
+    return f"{mean} ({low} to {high})" if gap.seeds > 1 else mean
+
+
+def _verdict(entry: Entry) -> str:
+    gap = entry.gap
+    if entry.flaw or gap is None:
+        return _FLAWS.get(entry.flaw, "no seed in common")
+    if gap.is_real:
+        return "worse" if gap.mean > 0 else "better on the common seeds"
+    if gap.more_seeds is None:
+        return f"equal within {NEGLIGIBLE:.0%}"
+    return f"undecided; try {count_text(gap.more_seeds, 'more seed')}"
+
+
+def _notes(comparison: GridResults, contests: Sequence[Contest]) -> Iterator[str]:
+    if any(map(_has_spread, contests)):
+        yield (
+            f"Runs are paired by seed. The intervals of a table hold together with "
+            f"{1 - FALSE_ALARM:.0%} confidence, for these test images."
+        )
+    if COPIES in comparison.figures:
+        yield "A copy is a sample nearer to a training image than 99% of the test images are."
+    elif not comparison.scorer:
+        yield "Copies of training images were not measured; `score.final_samples` does that."
+
+
+NEVER = "not reached"
+
+
+def costs_text(comparison: GridResults, curves: Curves) -> str:
+    """Returns a Markdown table of the bytes and iterations each method needs to reach a target FID.
+
+    The targets are relative to the centralized baseline, so the text is empty without such a run.
+    """
+    rated = list(rated_groups(comparison, curves))
+    if not rated:
+        return ""
+    keys = comparison.manifest.vary
+    header = ["", "nodes", *(f"`{key}`" for key in keys)]
+    for factor in FACTORS:
+        header += [f"bytes per node until {factor:g} times", "iterations"]
+    rows = [
+        [
+            markdown_text(group.name),
+            str(group.nodes),
+            *varied_texts(group.vary, keys),
+            *_cells(costs),
+        ]
+        for group, _, costs in rated
+    ]
+    goals = " or ".join(dict.fromkeys(number_text(goal) for _, goal, _ in rated))
+    explanation = (
+        f"The cost until the nodes' mean FID first reaches the given multiple of {goals}, the"
+        " last FID of the centralized GAN. These are the scores during training, which may use"
+        " fewer samples than the ranking."
+    )
+    title = "## Bytes until as good as a centralized GAN"
+    return "\n\n".join((title, explanation, markdown_table(header, rows)))
+
+
+def _cells(costs: Iterable[Cost]) -> Iterator[str]:
+    for cost in costs:
+        yield _over_runs(cost.bytes_per_node, cost.runs, bytes_text)
+        yield _over_runs(cost.iterations, cost.runs, lambda value: f"{value:,.0f}")
+
+
+def _over_runs(values: Sequence[float], runs: int, put: Callable[[float], str]) -> str:
+    """Formats the median and range over runs. A run that missed the target counts as infinite."""
+    never = runs - len(values)
+    median = statistics.median_high([*values, *[math.inf] * never])
+    reached = f"{len(values)} of {runs} seeds"
+    if math.isinf(median):
+        return f"{NEVER} ({reached} did)" if values else NEVER
+    low, high = put(min(values)), put(max(values))
+    spread = "" if low == high else f" ({low} to {high})"
+    return f"{put(median)}{spread}{f', {reached}' if never else ''}"

@@ -4,15 +4,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from p2pgan.comparison.contests import contests, contests_text, lacks_tests
-from p2pgan.comparison.costs import costs_document, costs_text
-from p2pgan.comparison.curves import Curve, read_curve, read_virtual_curve
-from p2pgan.comparison.differences import differences_of, differences_text
+from p2pgan.comparison.contests import contests, lacks_tests
+from p2pgan.comparison.curves import Curve, costs_document, read_curve, read_virtual_curve
 from p2pgan.comparison.directory import ComparisonDirectory
-from p2pgan.comparison.labels import labeled
-from p2pgan.comparison.pooling import with_pools
-from p2pgan.comparison.ranking import ranking_text
-from p2pgan.comparison.read import FinalRecord, GridResults, Group, Row, read
+from p2pgan.comparison.ranking import (
+    contests_text,
+    costs_text,
+    differences_of,
+    differences_text,
+    ranking_text,
+)
+from p2pgan.comparison.read import FinalRecord, GridResults, Group, Row, labeled, read, with_pools
 from p2pgan.comparison.tables import omissions_text, overview, to_csv, to_document, to_markdown
 from p2pgan.config.uncertainty import FEW_TESTS
 from p2pgan.errors import P2PGanError, RecordError

@@ -22,14 +22,13 @@ from p2pgan.protocol.instructions import Record
 from p2pgan.record import schema
 from p2pgan.record.outcome import Facts, assess
 from p2pgan.record.problems import warnings_of
-from p2pgan.record.repeats import Repeats
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, CheckpointRestored
 from p2pgan.record.writer import PATIENCE_S, RecordWriter
 from p2pgan.results.conclusion import conclude
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, left_text, names_text, time_left_s
-from p2pgan.views.terminal.sentences import Teller
+from p2pgan.views.terminal.live import Repeats, Teller
 
 OF_PROGRESS: Final = ("round_finished", "scores", "evaluated")
 """The kinds of record that say how far a node is."""

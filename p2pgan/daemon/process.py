@@ -48,8 +48,7 @@ from p2pgan.plan.private_folder import keep_private
 from p2pgan.plan.promise import notice, recorded
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.links.handover import Giver
-from p2pgan.record.closing import next_command, outcome_lines
-from p2pgan.record.problems import warnings_of
+from p2pgan.record.problems import next_command, outcome_lines, warnings_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.writer import RecordWriter

@@ -1,4 +1,4 @@
-"""What lets a browser reach the dashboard: its token, its host names, and a proxy's path.
+"""What lets a browser reach the dashboard: its port, token and host names, and a proxy's path.
 
 The token comes in the printed URL, then in a same-site cookie. The `Host` check defeats DNS
 rebinding.
@@ -11,6 +11,7 @@ import hmac
 import ipaddress
 import re
 import secrets
+import socket
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -20,11 +21,14 @@ from urllib.parse import quote, unquote, urlsplit
 
 from starlette.datastructures import Headers, MutableHeaders, QueryParams
 from starlette.requests import HTTPConnection
-from starlette.responses import PlainTextResponse, RedirectResponse
+from starlette.responses import (
+    PlainTextResponse,
+    RedirectResponse,
+)
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from p2pgan.dashboard.cards import saving
-from p2pgan.errors import ConfigError
+from p2pgan.errors import ConfigError, TransportError
 
 _NAME: Final = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*")
 
@@ -209,3 +213,61 @@ class Proxy:
             await app(scope, receive, send)
 
         return answer
+
+
+# --------------------------------------------------------------------------------------------------
+# Listening and serving
+
+USUAL_PORTS: Final = range(8765, 8781)
+"""The ports to try first, so that a tunnel to one of them outlasts a restart."""
+
+
+def own_names(host: str) -> frozenset[str]:
+    """Returns the host names under which browsers may address this machine.
+
+    The slow lookup of its fully qualified name is skipped if `host` is a loopback address.
+    """
+    name = socket.gethostname()
+    short = name.partition(".")[0]
+    full = name if is_loopback(host) else socket.getfqdn()
+    return frozenset(map(str.lower, (host, name, short, f"{short}.local", full)))
+
+
+def listen_as_usual(host: str) -> socket.socket:
+    for port in USUAL_PORTS:
+        with suppress(TransportError):
+            return listen(host, port)
+    return listen(host, 0)
+
+
+def listen(host: str, port: int) -> socket.socket:
+    """Returns the server's socket; raises `TransportError` if the address cannot be bound."""
+    try:
+        kind, _, _, _, place = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+        listening = socket.create_server(place[:2], family=kind)
+    except OSError as error:
+        raise TransportError(
+            message=f"cannot listen on this address: {error.strerror or error}",
+            got=error.strerror or str(error),
+            at=f"`{host}`, port {port}",
+            hint="choose another port with `--port`, or omit `--port` to get a free one",
+        ) from None
+    # Connections inherit this, and asyncio does not set it on such a socket. Without it, the body
+    # of each small answer waits 40 ms for the acknowledgement of its headers.
+    listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return listening
+
+
+def is_loopback(host: str) -> bool:
+    """Returns whether `host` is reachable from this machine only."""
+    with suppress(ValueError):
+        return ipaddress.ip_address(host).is_loopback
+    return host.lower() == "localhost"
+
+
+def place_of(host: str, listening: socket.socket) -> str:
+    """Returns `host:port` for the dashboard's URL, with the machine's name replacing `0.0.0.0`."""
+    address, port = listening.getsockname()[:2]
+    if ipaddress.ip_address(address).is_unspecified:
+        host = socket.gethostname()
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

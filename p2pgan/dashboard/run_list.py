@@ -8,31 +8,123 @@ import math
 import statistics
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import count
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import msgspec
 
 from p2pgan.comparison.contests import COPIES, contests, winners
-from p2pgan.comparison.pooling import is_pool, with_pools
-from p2pgan.comparison.read import Group, median_of, read
+from p2pgan.comparison.directory import RUNS, ComparisonDirectory, search
+from p2pgan.comparison.read import Group, is_pool, median_of, read, with_pools
 from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import metrics_of, networks_of
 from p2pgan.config.sites import dataset_text
 from p2pgan.dashboard.cards.glance import Glance, glance
-from p2pgan.dashboard.cards.samples import thumbnail_of
-from p2pgan.dashboard.catalog import Catalog, Stamp, edition_of, stamp_of
 from p2pgan.dashboard.state.timeline import Timeline
-from p2pgan.dashboard.state.watched import WatchedRun, is_live
+from p2pgan.dashboard.state.watched import Stamp, WatchedRun, edition_of, is_live, stamp_of
 from p2pgan.errors import P2PGanError, RecordError
-from p2pgan.record.rundir import Log, RunDirectory, event_files, is_summed_up
+from p2pgan.files import natural
+from p2pgan.record.rundir import Log, RunDirectory, event_files, is_summed_up, open_log
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import RunVerdict
 from p2pgan.text.wording import count_text
 from p2pgan.views.diagnosis.findings import nodes_text
+from p2pgan.views.pictures import file_inside
 from p2pgan.views.stored_outcome import outcome_of
+
+# --------------------------------------------------------------------------------------------------
+# Finds the runs and comparisons below some paths, without reading their logs.
+
+OPEN_MAX: Final = 6
+"""The number of most recently used runs that stay in memory."""
+
+
+class Catalog(Mapping[str, WatchedRun]):
+    """The runs that the dashboard can show, by name. Each is opened on first access.
+
+    A run's name is its path relative to the given folder, with `:` in place of `/`, so it does not
+    depend on the other runs in that folder.
+
+    Args:
+        paths: runs, single logs, archives, comparisons, or folders of runs and comparisons.
+
+    Raises:
+        RecordError: if a path is none of these.
+    """
+
+    def __init__(self, paths: Iterable[Path]) -> None:
+        self._roots = [(path, None if _is_folder(path) else open_log(path)) for path in paths]
+        self._open: dict[str, tuple[Stamp, WatchedRun]] = {}
+        self._names: dict[tuple[int, Path], str] = {}
+        self.logs: dict[str, Log] = {}
+        self.comparisons: dict[str, ComparisonDirectory] = {}
+        self.search()
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.logs)
+
+    def __len__(self) -> int:
+        return len(self.logs)
+
+    def __getitem__(self, name: str) -> WatchedRun:
+        log = self.logs[name]
+        edition, kept = edition_of(log), self._open.pop(name, None)
+        if isinstance(log, RunDirectory) and not edition:
+            raise KeyError(name)
+        run = kept[1] if kept and kept[0] == edition else WatchedRun(name, log)
+        self._open[name] = edition, run
+        if len(self._open) > OPEN_MAX:
+            del self._open[next(iter(self._open))]
+        return run
+
+    def search(self) -> None:
+        """Rescans the paths for added and removed runs.
+
+        Raises:
+            RecordError: if a folder has too many entries to be searched for runs.
+        """
+        logs, comparisons, taken = {}, {}, {*self._names.values()}
+        for number, (root, log) in enumerate(self._roots):
+            for parts, path, found in search(root) if log is None else [((), root, log)]:
+                if (number, path) not in self._names:
+                    self._names[number, path] = _free(":".join(parts) or _name_of(root), taken)
+                name = self._names[number, path]
+                taken.add(name)
+                if isinstance(found, ComparisonDirectory):
+                    comparisons[name] = found
+                else:
+                    logs[name] = found
+        self.logs, self.comparisons = logs, comparisons
+
+
+def _is_folder(path: Path) -> bool:
+    return (path.is_dir() or path == RUNS) and not any(path.glob("run.toml*"))
+
+
+def _name_of(path: Path) -> str:
+    return path.resolve().parent.name if path.is_file() else path.resolve().name
+
+
+def _free(wanted: str, taken: set[str]) -> str:
+    base = wanted.encode(errors="replace").decode()
+    names = (base if number == 1 else f"{base}-{number}" for number in count(1))
+    return next(name for name in names if name not in taken)
+
+
+def thumbnail_of(log: Log) -> Path | None:
+    """Returns the path of one node's newest samples PNG, or `None`, without reading the log."""
+    if not isinstance(log, RunDirectory):
+        return None
+    files = next(log.path.glob("nodes/*/samples"), log.path / "nodes").glob("*.png")
+    last = max(files, key=lambda file: natural(file.name), default=None)
+    return last and file_inside(log.path, last)
+
+
+# --------------------------------------------------------------------------------------------------
+# The rows of the list.
 
 T = TypeVar("T")
 

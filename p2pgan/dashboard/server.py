@@ -1,13 +1,12 @@
 """The dashboard's read-only HTTP routes, and the server that runs them."""
 
 import asyncio
-import ipaddress
-import socket
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
+from inspect import isawaitable
 from pathlib import Path
 from typing import Any, Final, TypeVar, get_args
 
@@ -20,23 +19,35 @@ from starlette.responses import FileResponse, PlainTextResponse, Response, Strea
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
+from p2pgan.config.scorers import TRAINED
 from p2pgan.config.sites import node_of as node_of_site
 from p2pgan.config.toml import flat
-from p2pgan.dashboard.access import OPEN, Access, Guard, Proxy, prefix_of
-from p2pgan.dashboard.answers import Json, number
+from p2pgan.config.training import SAMPLED_MAX
+from p2pgan.dashboard.access import (
+    OPEN,
+    Access,
+    Guard,
+    Proxy,
+    listen,
+    listen_as_usual,
+    own_names,
+    place_of,
+    prefix_of,
+)
 from p2pgan.dashboard.cards import saving
-from p2pgan.dashboard.cards.glance import get_diagnosis, get_glance
-from p2pgan.dashboard.cards.nodes import get_mix, link_of, matrix_of, node_of
-from p2pgan.dashboard.cards.samples import get_film, get_real, get_sheet, thumbnail_of
-from p2pgan.dashboard.catalog import Catalog, edition_of
-from p2pgan.dashboard.run_list import Overview
-from p2pgan.dashboard.state.watched import FRAME_S, Playback, WatchedRun
-from p2pgan.errors import P2PGanError, TransportError
+from p2pgan.dashboard.cards.glance import diagnosis_of, glance
+from p2pgan.dashboard.cards.nodes import link_of, matrix_of, mix_of, node_of
+from p2pgan.dashboard.cards.samples import film_of, real_sheet, sheet_of
+from p2pgan.dashboard.run_list import Catalog, Overview, thumbnail_of
+from p2pgan.dashboard.state.watched import FRAME_S, Playback, WatchedRun, edition_of
+from p2pgan.errors import P2PGanError
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import encode
 from p2pgan.views.vectors.exchanges import What
 
 T = TypeVar("T")
-CardRoute = Callable[[WatchedRun, Request], Awaitable[Response]]
+Card = Callable[[WatchedRun, Request], object]
+"""Gives a response, or the data for one in JSON, at once or when it is awaited."""
 
 PAGE: Final = Path(__file__).parent / "static"
 
@@ -66,7 +77,6 @@ class Dashboard:
     def app(self, token: str, names: frozenset[str] = frozenset()) -> Guard:
         """Returns the ASGI app, which requires `token` and accepts the host names `names`."""
         run = "/api/runs/{run}"
-        node = run + "/nodes/{node}"
         routes = [
             Route(OPEN, lambda _: PlainTextResponse("ok\n")),
             Route("/", lambda _: FileResponse(PAGE / "index.html")),
@@ -76,19 +86,9 @@ class Dashboard:
             Route(saving.PATH, saving.answer, methods=["POST"]),
             Route("/api/overview", self._all),
             Route("/api/comparisons/{name}", self._comparison),
-            Route(f"{run}/settings", self._settings),
-            Route(f"{run}/state", self._state),
             Route(f"{run}/events", self._events),
-            Route(f"{run}/matrix", self._matrix),
-            Route(f"{run}/link", self._link),
-            Route(f"{run}/glance", partial(self._card, get_glance)),
-            Route(f"{run}/diagnosis", partial(self._card, get_diagnosis)),
-            Route(f"{run}/mix", partial(self._card, get_mix)),
-            Route(f"{run}/real.png", partial(self._card, get_real)),
             Route(f"{run}/thumbnail.png", self._thumbnail),
-            Route(f"{node}/film", partial(self._card, get_film)),
-            Route(f"{node}/sheet.png", partial(self._card, get_sheet)),
-            Route(node, self._node),
+            *(Route(f"{run}/{path}", partial(self._card, one)) for path, one in CARDS.items()),
         ]
         return Guard(
             Starlette(routes=routes, exception_handlers={P2PGanError: _broken}), token, names
@@ -120,37 +120,10 @@ class Dashboard:
             await run_in_threadpool(self._runs.search)
             return await run_in_threadpool(then)
 
-    async def _settings(self, request: Request) -> Response:
-        return Json(flat((await self._run(request)).settings()))
-
-    async def _card(self, answer: CardRoute, request: Request) -> Response:
-        return await answer(await self._run(request), request)
-
-    async def _state(self, request: Request) -> Response:
-        run = await self._run(request)
-        return Json(run.state(number(request, "at_s")))
-
-    async def _matrix(self, request: Request) -> Response:
-        run = await self._run(request)
-        asked = request.query_params.get("what", "count")
-        for what in get_args(What):
-            if what == asked:
-                return Json(matrix_of(run.timeline, what))
-        raise HTTPException(400, f"expected one of {', '.join(get_args(What))} as `what`")
-
-    async def _link(self, request: Request) -> Response:
-        run, ends = await self._run(request), request.query_params
-        lines = link_of(run, ends.get("one", ""), ends.get("other", ""), number(request, "at_s"))
-        if lines is None:
-            raise HTTPException(404, "expected two nodes of the run as `one` and `other`")
-        return Json(lines)
-
-    async def _node(self, request: Request) -> Response:
-        run = await self._run(request)
-        about = node_of(run, request.path_params["node"], number(request, "at_s"))
-        if about is None:
-            raise HTTPException(404, "the run has no such node")
-        return Json(about)
+    async def _card(self, card: Card, request: Request) -> Response:
+        answer = card(await self._run(request), request)
+        answer = await answer if isawaitable(answer) else answer
+        return answer if isinstance(answer, Response) else Json(answer)
 
     async def _thumbnail(self, request: Request) -> Response:
         log = self._runs.logs.get(request.path_params["run"])
@@ -229,12 +202,6 @@ async def _broken(_: Request, error: Exception) -> Response:
     return PlainTextResponse(f"{error}\n", 500)
 
 
-# --------------------------------------------------------------------------------------------------
-# Listening and serving
-
-USUAL_PORTS: Final = range(8765, 8781)
-"""The ports to try first, so that a tunnel to one of them outlasts a restart."""
-
 READERS_MAX = 400
 """The most concurrent connections. An HTTP/2 proxy opens one for each file of the page."""
 
@@ -267,8 +234,8 @@ def serve(
     runs = Catalog(paths)
     if not runs and not runs.comparisons:
         access.say("there is no run yet; the page will show runs as they start")
-    listening = listen(host, port) if port else _listen_as_usual(host)
-    page = f"http://{_place(host, listening)}"
+    listening = listen(host, port) if port else listen_as_usual(host)
+    page = f"http://{place_of(host, listening)}"
     if prefix:
         proxy = proxy or Proxy.from_url(page + prefix)
     server: uvicorn.Server
@@ -276,7 +243,7 @@ def serve(
     def is_stopping() -> bool:
         return server.should_exit
 
-    names = _own_names(host) | access.names | ({proxy.host} if proxy else set())
+    names = own_names(host) | access.names | ({proxy.host} if proxy else set())
     app = Dashboard(runs, is_stopping).app(access.token, names)
     config = uvicorn.Config(
         proxy.before(app) if proxy else app,
@@ -293,52 +260,118 @@ def serve(
     server.run(sockets=[listening])
 
 
-def _own_names(host: str) -> frozenset[str]:
-    """Returns the host names under which browsers may address this machine.
-
-    The slow lookup of its fully qualified name is skipped if `host` is a loopback address.
-    """
-    name = socket.gethostname()
-    short = name.partition(".")[0]
-    full = name if is_loopback(host) else socket.getfqdn()
-    return frozenset(map(str.lower, (host, name, short, f"{short}.local", full)))
+# --------------------------------------------------------------------------------------------------
+# The routes of one run's cards
 
 
-def _listen_as_usual(host: str) -> socket.socket:
-    for port in USUAL_PORTS:
-        with suppress(TransportError):
-            return listen(host, port)
-    return listen(host, 0)
+class Json(Response):
+    """A JSON response in which non-finite numbers become `null`."""
+
+    media_type = "application/json"
+
+    def render(self, content: Any) -> bytes:
+        return encode(content)
 
 
-def listen(host: str, port: int) -> socket.socket:
-    """Returns the server's socket; raises `TransportError` if the address cannot be bound."""
-    try:
-        kind, _, _, _, place = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
-        listening = socket.create_server(place[:2], family=kind)
-    except OSError as error:
-        raise TransportError(
-            message=f"cannot listen on this address: {error.strerror or error}",
-            got=error.strerror or str(error),
-            at=f"`{host}`, port {port}",
-            hint="choose another port with `--port`, or omit `--port` to get a free one",
-        ) from None
-    # Connections inherit this, and asyncio does not set it on such a socket. Without it, the body
-    # of each small answer waits 40 ms for the acknowledgement of its headers.
-    listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return listening
-
-
-def is_loopback(host: str) -> bool:
-    """Returns whether `host` is reachable from this machine only."""
+def number(request: Request, name: str) -> float | None:
+    """Returns the query parameter `name` as a finite number, or `None` if it is absent."""
+    text = request.query_params.get(name)
+    if text is None:
+        return None
     with suppress(ValueError):
-        return ipaddress.ip_address(host).is_loopback
-    return host.lower() == "localhost"
+        value = float(text)
+        if abs(value) < float("inf"):
+            return value
+    raise HTTPException(400, f"expected a number as `{name}`")
 
 
-def _place(host: str, listening: socket.socket) -> str:
-    """Returns `host:port` for the dashboard's URL, with the machine's name replacing `0.0.0.0`."""
-    address, port = listening.getsockname()[:2]
-    if ipaddress.ip_address(address).is_unspecified:
-        host = socket.gethostname()
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+def _glance(run: WatchedRun, request: Request) -> object:
+    """Serves a run's status for the moment given by the query parameter `at_s`.
+
+    If the query has `live` and `at_s` is the time of the latest record, it serves the current
+    status instead, which also counts the time that has passed since that record.
+    """
+    at_s = number(request, "at_s")
+    is_now = "live" in request.query_params and at_s == run.timeline.end_s
+    return glance(run, None if is_now else at_s)
+
+
+_OF_PROXIES: Final = ("x-forwarded", "x-real-ip", "forwarded", "via")
+
+
+def _asked(run: WatchedRun, request: Request) -> tuple[str, int]:
+    """Returns the node id in a request's URL, and how many log records the response may cover.
+
+    That number is the query parameter `record`, and defaults to the whole log.
+    """
+    node, record = request.path_params["node"], number(request, "record")
+    if run.timeline.index(node) is None:
+        raise HTTPException(404, "the run has no such node")
+    count = run.timeline.count
+    return node, count if record is None else int(min(max(record, 0), count))
+
+
+def _count(request: Request, name: str, usual: int) -> int:
+    value = number(request, name)
+    if value is not None and value not in range(1, SAMPLED_MAX + 1):
+        raise HTTPException(400, f"expected a whole number from 1 to {SAMPLED_MAX} as `{name}`")
+    return int(value or usual)
+
+
+async def _sheet(run: WatchedRun, request: Request) -> Response:
+    layout = _count(request, "images", SAMPLED_MAX), _count(request, "columns", 8)
+    png = await sheet_of(run, *_asked(run, request), *layout)
+    if png is None:
+        raise HTTPException(404, "this node had saved no samples or generator by then")
+    return Response(png, media_type="image/png")
+
+
+async def _real(run: WatchedRun, request: Request) -> Response:
+    """Serves a PNG with a few of the run's real training images.
+
+    Unless the data set is public, they go only to a browser on this machine or behind an SSH tunnel
+    to it, never through a proxy. Other clients get an empty response.
+    """
+    host = request.client.host if request.client else ""
+    is_proxied = any(name.startswith(_OF_PROXIES) for name in request.headers)
+    is_here = {host, request.url.hostname} <= {"127.0.0.1", "::1", "localhost"} and not is_proxied
+    png, is_public = None, run.timeline.settings.get("dataset") in TRAINED
+    if isinstance(run.log, RunDirectory) and (is_here or is_public):
+        png = await run_in_threadpool(real_sheet, run.log.path, edition_of(run.log))
+    return Response(png, 200 if png else 204, {"Cache-Control": "no-store"}, "image/png")
+
+
+def _matrix(run: WatchedRun, request: Request) -> object:
+    asked = request.query_params.get("what", "count")
+    for what in get_args(What):
+        if what == asked:
+            return matrix_of(run.timeline, what)
+    raise HTTPException(400, f"expected one of {', '.join(get_args(What))} as `what`")
+
+
+def _link(run: WatchedRun, request: Request) -> object:
+    ends = request.query_params
+    lines = link_of(run, ends.get("one", ""), ends.get("other", ""), number(request, "at_s"))
+    if lines is None:
+        raise HTTPException(404, "expected two nodes of the run as `one` and `other`")
+    return lines
+
+
+def _node(run: WatchedRun, request: Request) -> object:
+    return node_of(run, _asked(run, request)[0], number(request, "at_s"))
+
+
+CARDS: Final[Mapping[str, Card]] = {
+    "settings": lambda run, _: flat(run.settings()),
+    "state": lambda run, request: run.state(number(request, "at_s")),
+    "glance": _glance,
+    "diagnosis": lambda run, _: diagnosis_of(run),
+    "matrix": _matrix,
+    "link": _link,
+    "mix": lambda run, _: mix_of(run.timeline),
+    "real.png": _real,
+    "nodes/{node}/film": lambda run, request: film_of(run, *_asked(run, request)),
+    "nodes/{node}/sheet.png": _sheet,
+    "nodes/{node}": _node,
+}
+"""The routes below `/api/runs/RUN/`."""

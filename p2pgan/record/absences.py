@@ -1,15 +1,15 @@
-"""Counts the rounds that a node trains without each of its neighbors.
+"""Whom a generator lacks: the rounds trained without each neighbor, and the rule for a result.
 
 While a neighbor is absent, the node's generator learns nothing of that neighbor's images, and one
 that does not replay them gradually forgets them.
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from p2pgan.record import schema
-from p2pgan.record.schema import Problem
+from p2pgan.record.schema import MissingReason, Problem
 
 _WARNED, _WRONG = 0.2, 1 / 3
 """Fractions of rounds without a neighbor above which we warn, or consider the result wrong."""
@@ -141,3 +141,31 @@ class Absences:
             f"{total - since:,} of {total:,} iterations",
             remedy="resume all sites together, with a longer training",
         )
+
+
+# --------------------------------------------------------------------------------------------------
+# The one rule for whether a generator is the group's result, and whom it lacks.
+#
+# The daemons' vote, the last mean in lockstep and the assessment of a log all ask this module.
+
+
+def is_majority(count: int, members: int) -> bool:
+    """Returns whether so many votes make a result, among `members` that include broken ones."""
+    return 2 * count > members
+
+
+def missing_from(
+    in_mean: Collection[str], reports: Mapping[str, MissingReason], holders: Collection[str] = ()
+) -> dict[str, MissingReason]:
+    """Returns the nodes that a generator lacks, each with the reason.
+
+    Args:
+        in_mean: the nodes with a share in the generator, against which no report counts.
+        reports: the nodes that any neighbor has missed or left out.
+        holders: the nodes that are known to hold it. They are missing only if they were left out.
+    """
+    return {
+        node: reason
+        for node, reason in reports.items()
+        if node not in in_mean and (reason == "left_out" or node not in holders)
+    }

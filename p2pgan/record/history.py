@@ -31,8 +31,7 @@ from p2pgan.record.scores import (
     moment_of,
     spread,
 )
-from p2pgan.record.verdict import Ranked, RunStatus, RunVerdict, mean_course
-from p2pgan.record.young import is_young
+from p2pgan.record.verdict import Ranked, RunStatus, RunVerdict, is_young, mean_course
 from p2pgan.text.wording import figure_text
 from p2pgan.types import COORDINATOR
 

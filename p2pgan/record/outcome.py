@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from p2pgan.files import natural
 from p2pgan.record import schema
-from p2pgan.record.absences import Absences
+from p2pgan.record.absences import Absences, is_majority, missing_from
 from p2pgan.record.history import figure_in
 from p2pgan.record.problems import (
     FAILED,
@@ -23,7 +23,6 @@ from p2pgan.record.problems import (
     status_of,
     worded,
 )
-from p2pgan.record.result import is_majority, missing_from
 from p2pgan.record.schema import MissingReason, OutcomeState, Problem, Record, RunOutcome
 from p2pgan.types import COORDINATOR
 

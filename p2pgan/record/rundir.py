@@ -32,7 +32,7 @@ from p2pgan.config.scorers import worded
 from p2pgan.config.toml import RUN_TABLE, read_tables
 from p2pgan.errors import RecordError
 from p2pgan.files import natural, write_atomic
-from p2pgan.record import bundles, reader
+from p2pgan.record import reader
 from p2pgan.record.order import Gulps, LogMerger
 from p2pgan.record.parts import is_there
 from p2pgan.record.schema import Record, encode
@@ -82,7 +82,7 @@ class RunDirectory:
             RecordError: if it has no `run.toml`.
         """
         if not (path / "run.toml").is_file():
-            is_packed = (path.is_file() and bundles.is_archive(path)) or (
+            is_packed = (path.is_file() and reader.is_archive(path)) or (
                 path / "run.toml.gz"
             ).is_file()
             other = "this is a file" if path.is_file() else "no such folder"
@@ -213,9 +213,9 @@ def open_log(path: Path) -> Log:
     Raises:
         RecordError: if `path` holds neither a run directory nor a readable log.
     """
-    if path.is_file() and bundles.is_archive(path):
-        path = bundles.unpacked(path)
-    return bundles.in_order(path) if path.is_file() else RunDirectory.open(path)
+    if path.is_file() and reader.is_archive(path):
+        path = reader.unpacked(path)
+    return reader.in_order(path) if path.is_file() else RunDirectory.open(path)
 
 
 def event_files(log: Log) -> list[Path]:

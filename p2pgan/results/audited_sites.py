@@ -25,7 +25,7 @@ from p2pgan.results.audited_joint import learned_part
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import held_out_of, images_of, part_of
 from p2pgan.stored.results import overlay_tells_slots
-from p2pgan.views.sharing import Sharing
+from p2pgan.views.site_names import Sharing
 
 
 class Site(NamedTuple):

@@ -12,10 +12,10 @@ from p2pgan.gan.model import Model
 from p2pgan.gan.sampler import unknown_classes
 from p2pgan.gan.sites.family import Finding
 from p2pgan.plan.plan import RunPlan
-from p2pgan.record.closing import disagreement_text
+from p2pgan.record.problems import disagreement_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Disagreement, Problem, SitesCompared
-from p2pgan.record.young import ITERATIONS_MIN
+from p2pgan.record.verdict import ITERATIONS_MIN
 from p2pgan.text.notes import note
 from p2pgan.text.wording import count_text, names_text
 from p2pgan.views.site_names import site_names

@@ -29,9 +29,8 @@ from p2pgan.record.comparable import mean_uncertainty, with_standing
 from p2pgan.record.history import RunHistory
 from p2pgan.record.outcome import Facts
 from p2pgan.record.problems import warnings_of
-from p2pgan.record.recognition import recognition_statistics
 from p2pgan.record.rundir import RunDirectory, skimmed
-from p2pgan.record.scores import OfAll, quality_statistics, score_statistics
+from p2pgan.record.scores import OfAll, quality_statistics, recognition_statistics, score_statistics
 from p2pgan.record.traffic import traffic
 from p2pgan.results.conclusion import conclude
 from p2pgan.results.scoring_step import best_summary

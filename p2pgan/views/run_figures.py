@@ -13,9 +13,8 @@ from p2pgan.files import natural
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.picture import overlay_figure
 from p2pgan.paper import SCORES, color_bar, new_figure, publish, ramp, short, styled
-from p2pgan.record.recognition import Recognitions
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.scores import ScorePoint
+from p2pgan.record.scores import Recognitions, ScorePoint
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import as_used
 from p2pgan.views.drawing.charts import CHART_INCHES, Chart, Line, Span

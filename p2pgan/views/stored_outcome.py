@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 
 from p2pgan.errors import P2PGanError
-from p2pgan.record.closing import with_names
 from p2pgan.record.history import RunHistory
 from p2pgan.record.outcome import Facts, assess
+from p2pgan.record.problems import with_names
 from p2pgan.record.rundir import Log, RunDirectory, event_files, is_summed_up, skimmed, withdrawn
 from p2pgan.record.schema import Problem, RunOutcome
 from p2pgan.stored.summaries import add_summary, outcome_in, tells_outcome

@@ -14,18 +14,24 @@ from p2pgan.errors import P2PGanError
 from p2pgan.files import natural
 from p2pgan.record import schema
 from p2pgan.record.history import RunHistory, figure_in
+from p2pgan.record.order import RecordClock
 from p2pgan.record.problems import worded
-from p2pgan.record.recognition import Recognitions
 from p2pgan.record.rundir import Log, RunDirectory, skimmed_gulps
 from p2pgan.record.schema import UNRECORDED, VECTORS, Record, RunOutcome, Tally
-from p2pgan.record.scores import OfAll, Score, ScorePoint, quality_statistics, score_statistics
+from p2pgan.record.scores import (
+    OfAll,
+    Recognitions,
+    Score,
+    ScorePoint,
+    quality_statistics,
+    score_statistics,
+)
 from p2pgan.record.traffic import count_sent
 from p2pgan.record.verdict import RunStatus, RunVerdict, status_and_title
 from p2pgan.stored.summaries import unlogged_warnings
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, names_text
 from p2pgan.types import COORDINATOR
-from p2pgan.views.clock import RecordClock
 from p2pgan.views.diagnosis.diagnosis import TOO_LARGE_REMEDY, diagnose
 from p2pgan.views.diagnosis.evidence import Evidence
 from p2pgan.views.diagnosis.findings import Diagnosis, Finding, warning

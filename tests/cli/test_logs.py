@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner, Result
 
-from p2pgan.cli import logs
+from p2pgan.cli import log_details, log_exports, logs
 from p2pgan.cli.logs import app
 from p2pgan.errors import RecordError
 from p2pgan.node import replay
@@ -413,9 +413,9 @@ def test_tail_names_sites_in_sentences_and_keeps_ids_for_programs(sites, capsys)
 
 
 def test_a_story_takes_a_name_or_an_id_and_keeps_the_id_for_programs(sites, capsys):
-    logs.node(sites, "1")
+    log_details.node(sites, "1")
     assert capsys.readouterr().out.startswith("node south ")
-    logs.node(sites, "south", as_json=True)
+    log_details.node(sites, "south", as_json=True)
     assert json.loads(capsys.readouterr().out)["node"]["node"] == "1"
 
 
@@ -426,8 +426,8 @@ def test_tracking_gets_the_daemon_that_is_named_and_whether_to_follow(sites, mon
         "p2pgan.views.exports.live.send",
         lambda source, to, _, follow: sent.append((source.folder, source.node, to, follow)),
     )
-    logs.track(sites, ["board"], follow=True, node="south")
-    logs.track(sites / "nodes/0/events.jsonl", ["board"])
+    log_exports.track(sites, ["board"], follow=True, node="south")
+    log_exports.track(sites / "nodes/0/events.jsonl", ["board"])
     assert sent == [(sites, "1", ["board"], True), (sites / "nodes/0", "", ["board"], False)]
 
 
@@ -436,14 +436,14 @@ def test_a_replay_plays_the_daemon_that_is_named(sites, monkeypatch, capsys):
         yield SimpleNamespace(to_dict=lambda: {"node": node})
 
     monkeypatch.setattr(replay, "play_run", play_run)
-    logs.replay(sites, node="south", as_json=True)
+    log_details.replay(sites, node="south", as_json=True)
     assert json.loads(capsys.readouterr().out) == {"tapes": [{"node": "1"}]}
 
 
 def test_a_run_in_virtual_time_is_replayed_without_tapes(run, monkeypatch, capsys):
     run.run_toml.write_text('[run]\nclock = "virtual"\n')
     monkeypatch.setattr("p2pgan.cli.virtual.check_replay", lambda _, node: {"n1": 1234}[node])
-    logs.replay(run.path, node="n1")
+    log_details.replay(run.path, node="n1")
     assert "the same 1,234 records" in capsys.readouterr().out
 
 

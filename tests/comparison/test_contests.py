@@ -6,11 +6,10 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from p2pgan.comparison.contests import contests, contests_text, paired, winners
+from p2pgan.comparison.contests import contests, paired, winners
 from p2pgan.comparison.directory import Cell, Manifest
-from p2pgan.comparison.pooling import with_pools
-from p2pgan.comparison.ranking import ranking_text
-from p2pgan.comparison.read import GridResults, Row
+from p2pgan.comparison.ranking import contests_text, ranking_text
+from p2pgan.comparison.read import GridResults, Row, with_pools
 from p2pgan.comparison.tables import overview, to_markdown
 
 FID, COPIES = "quality.fid.mean", "quality.copies.mean"

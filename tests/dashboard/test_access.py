@@ -9,7 +9,7 @@ import pytest
 from starlette.responses import PlainTextResponse
 
 from p2pgan.dashboard.access import HEADERS, Guard, Proxy, host_names, prefix_of
-from p2pgan.dashboard.answers import Json
+from p2pgan.dashboard.server import Json
 from p2pgan.errors import ConfigError
 
 

@@ -14,9 +14,12 @@ import msgspec
 import numpy as np
 import pytest
 from PIL import Image
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
 
-from p2pgan.dashboard.catalog import Catalog
-from p2pgan.dashboard.server import Dashboard, is_loopback, listen, serve
+from p2pgan.dashboard.access import is_loopback, listen
+from p2pgan.dashboard.run_list import Catalog
+from p2pgan.dashboard.server import Dashboard, Json, number, serve
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import TransportError
 from p2pgan.record.schema import (
@@ -281,3 +284,11 @@ def test_only_public_real_images_pass_a_proxy(run, ask, monkeypatch, dataset, st
     monkeypatch.setattr("p2pgan.dashboard.cards.samples._real_sheet", lambda *_: b"\x89PNG")
     assert ask(f"{RUN}/real.png").status_code == 200
     assert ask(f"{RUN}/real.png", via="1.1 hub").status_code == status
+
+
+def test_only_finite_numbers_come_and_go():
+    request = Request({"type": "http", "query_string": b"a=1.5&b=nan"})
+    assert (number(request, "a"), number(request, "c")) == (1.5, None)
+    with pytest.raises(HTTPException, match="`b`"):
+        number(request, "b")
+    assert Json([float("inf")]).body == b"[null]"

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from p2pgan.daemon.up.supervisor import reserve_ports
-from p2pgan.record.absences import Absences
+from p2pgan.record.absences import Absences, is_majority, missing_from
 from p2pgan.record.problems import warnings_of
 from p2pgan.record.schema import PeerJoined, PeerLost, RoundFinished, VectorReceived
 from tests.daemon.forked import node_start
@@ -150,3 +150,14 @@ def test_a_distant_node_that_dies_is_not_said_to_have_taken_no_part():
             found.add(PeerLost(peer="far", reason="silent"))
     assert [problem.code for problem in found.problems()] == ["died", "left_early"]
     assert warnings(found)[0].startswith("`far` was absent in 31 of 40 rounds")
+
+
+@pytest.mark.parametrize("members", range(1, 9))
+def test_of_two_sides_only_the_larger_has_a_majority(members):
+    for side in range(members + 1):
+        assert is_majority(side, members) == (side > members - side)
+
+
+def test_no_report_counts_against_a_share_and_a_holder_is_missing_only_if_left_out():
+    reports = {"a": "left_out", "b": "left_out", "c": "absent", "d": "absent"}
+    assert missing_from({"a"}, reports, holders={"b", "c"}) == {"b": "left_out", "d": "absent"}

@@ -8,9 +8,8 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from p2pgan.record.closing import outcome_lines
 from p2pgan.record.outcome import Facts, assess
-from p2pgan.record.problems import KINDS, is_lasting, status_of
+from p2pgan.record.problems import KINDS, is_lasting, outcome_lines, status_of
 from p2pgan.record.schema import (
     Averaged,
     Confirmed,

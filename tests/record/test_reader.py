@@ -2,17 +2,21 @@
 
 import json
 import re
+import shutil
+import zipfile
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.errors import RecordError
+from p2pgan.record import reader
 from p2pgan.record.order import in_time
 from p2pgan.record.reader import Follower, merged, read
-from p2pgan.record.rundir import skimmed
-from p2pgan.record.schema import PeerJoined, Unknown, VectorSent
+from p2pgan.record.rundir import RunDirectory, open_log, records_of, skimmed
+from p2pgan.record.schema import PeerJoined, RunStarted, Unknown, VectorSent
 from p2pgan.record.writer import RecordWriter
 
 
@@ -186,11 +190,58 @@ def test_a_follower_cannot_read_a_folder(tmp_path):
 @pytest.mark.parametrize("digits", [100, 400])
 def test_a_count_that_views_cannot_compute_with_is_refused(log, name, digits):
     changed(log, **{name: 10**digits})
-    for reader in (read, skimmed):
+    for reading in (read, skimmed):
         with pytest.raises(RecordError, match=f"`{name}` holds a number.*line 2"):
-            list(reader(log))
+            list(reading(log))
 
 
 def test_text_and_settings_may_have_many_digits(log):
     changed(log, kind="run_started", config={"seed": 10**400}, versions={"own": "1" * 400})
     assert len(list(skimmed(log))) == 3
+
+
+@pytest.fixture
+def run(tmp_path, writer_at):
+    run = RunDirectory.create(tmp_path / "runs" / "trial", name="")
+    run.run_toml.touch()
+    for body in (RunStarted(config={}, versions={}, commit=""), PeerJoined(peer="x")):
+        for node in "ab":
+            with writer_at(run.node_events(node)) as writer:
+                writer.write(body, node=node)
+    return run
+
+
+def archive_of(run, form="zip"):
+    return Path(shutil.make_archive(run.path.parent, form, run.path.parent))
+
+
+@pytest.mark.parametrize("form", ["zip", "gztar"])
+def test_an_archive_is_read_as_its_run_without_keys(run, form):
+    run.keys.mkdir()
+    (run.keys / "a.key_secret").touch()
+    opened = open_log(archive_of(run, form))
+    assert list(records_of(opened)) == list(records_of(run))
+    assert not opened.keys.exists()
+
+
+def test_joined_logs_of_daemons_are_merged_by_time(run, tmp_path):
+    (tmp_path / "all.jsonl").write_bytes(b"".join(map(Path.read_bytes, run.event_files())))
+    assert list(records_of(open_log(tmp_path / "all.jsonl"))) == list(records_of(run))
+
+
+@pytest.mark.parametrize(
+    ("name", "cause"),
+    [("../run.toml", "outside the archive"), ("next/run.toml", "`next`, `trial`")],
+)
+def test_archives_that_cannot_serve(run, name, cause):
+    path = archive_of(run)
+    with zipfile.ZipFile(path, "a") as archive:
+        archive.writestr(name, "")
+    with pytest.raises(RecordError, match=cause):
+        open_log(path)
+
+
+def test_a_large_archive_is_refused(run, monkeypatch):
+    monkeypatch.setattr(reader, "UNPACKED_BYTES_MAX", 10)
+    with pytest.raises(RecordError, match="more than 10 bytes"):
+        open_log(archive_of(run))

@@ -6,8 +6,7 @@ import numpy as np
 import pytest
 
 from p2pgan.record.schema import Shard
-from p2pgan.record.verdict import SWAP_HINT, are_uneven, in_steps, judged, remedy, trend
-from p2pgan.record.young import too_short
+from p2pgan.record.verdict import SWAP_HINT, are_uneven, in_steps, judged, remedy, too_short, trend
 
 LEVEL = [900, 500, 60, 60, 60, 60]
 UNEVEN = [Shard(images=100, classes=[100, 0]), Shard(images=100, classes=[0, 100])]

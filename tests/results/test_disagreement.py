@@ -14,7 +14,7 @@ from p2pgan.gan.joint import descent
 from p2pgan.gan.joint.lanes import Gradients
 from p2pgan.gan.joint.prior import Regression
 from p2pgan.gan.joint.step import JointTask, descended
-from p2pgan.record.closing import disagreement_text
+from p2pgan.record.problems import disagreement_text
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import Disagreement
 from p2pgan.results.saved import Run

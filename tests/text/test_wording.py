@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.files import natural
+from p2pgan.record.order import RecordClock
 from p2pgan.record.schema import PeerJoined, Record, RunStarted
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import (
@@ -19,7 +20,6 @@ from p2pgan.text.wording import (
     like,
     number_text,
 )
-from p2pgan.views.clock import RecordClock
 
 
 def test_numbers_in_names_are_numbers() -> None:

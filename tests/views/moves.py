@@ -11,8 +11,7 @@ from p2pgan.record.schema import (
     kind_of,
 )
 from p2pgan.types import NETS
-from p2pgan.views.report.collected import ReportData
-from p2pgan.views.report.figures import Figures
+from p2pgan.views.report.figures import Figures, ReportData
 from p2pgan.views.summary import RunState
 
 WALL = datetime(2031, 5, 6, tzinfo=UTC)

@@ -23,7 +23,7 @@ from torch import nn
 
 import p2pgan
 from p2pgan.overlay.resolve import resolve
-from p2pgan.record.result import is_majority
+from p2pgan.record.absences import is_majority
 
 OVERLAYS = ("complete", "ring", "star", "path")
 KINDS = ("sign-flip", "noise", "scaled", "long-steps", "free-rider")

@@ -14,9 +14,8 @@ from contextlib import redirect_stderr, suppress
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, Protocol
 
-from p2pgan.comparison.cluster.job import command, lock_of
+from p2pgan.comparison.cluster.job import Status, Submission, command, lock_of
 from p2pgan.comparison.cluster.options import Cluster
-from p2pgan.comparison.cluster.submissions import Status, Submission
 from p2pgan.comparison.directory import try_lock
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.hardware import cores

@@ -11,9 +11,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
 from p2pgan.comparison.cluster.engines import Engine, SchedulerError, check_available, engine_of
-from p2pgan.comparison.cluster.job import order_of
+from p2pgan.comparison.cluster.job import Status, Submission, open_submissions, order_of
 from p2pgan.comparison.cluster.options import ENGINES, Cluster, EngineName
-from p2pgan.comparison.cluster.submissions import Status, Submission, open_submissions
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.errors import ConfigError, P2PGanError, RecordError

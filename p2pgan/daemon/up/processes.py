@@ -37,7 +37,8 @@ from p2pgan.record.scores import moment_of
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, time_left_s
 from p2pgan.types import COORDINATOR
-from p2pgan.views.terminal.sentences import MergedView, node_name
+from p2pgan.views.terminal.live import MergedView
+from p2pgan.views.terminal.sentences import node_name
 
 WINDOW_S: Final = 60.0
 """The window in which restarts are counted."""

@@ -34,7 +34,7 @@ from p2pgan.plan.start import begin
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.system.signals import stopped_by_signals
 from p2pgan.views.site_names import site_names
-from p2pgan.views.terminal.sentences import MergedView
+from p2pgan.views.terminal.live import MergedView
 
 Told = TypeVar("Told")
 

@@ -5,27 +5,24 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 import numpy as np
 import numpy.typing as npt
-from starlette.requests import Request
-from starlette.responses import Response
 
-from p2pgan.dashboard.answers import Json, number
 from p2pgan.dashboard.state.timeline import SENT
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import P2PGanError
-from p2pgan.record.closing import traffic_text
 from p2pgan.record.history import figure_in
+from p2pgan.record.problems import traffic_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import Ranked, RunStatus, Trend, status_and_title
 from p2pgan.text.wording import duration_text, left_text, time_left_s
 from p2pgan.types import COORDINATOR
-from p2pgan.views.liveness import STATUSES, Status
 from p2pgan.views.summary import progress_of, result_of
+from p2pgan.views.troubles import STATUSES, Status
 
 Mask = npt.NDArray[np.bool_]
 
@@ -330,32 +327,18 @@ class _Look:
         return "Finishing" if self.left_s == 0 else left, " · ".join([f"{spent} so far", *notes])
 
 
-async def get_glance(run: WatchedRun, request: Request) -> Response:
-    """Serves a run's status as JSON, for the moment given by the query parameter `at_s`.
-
-    If the query has `live` and `at_s` is the time of the latest record, it serves the current
-    status instead, which also counts the time that has passed since that record.
-    """
-    at_s = number(request, "at_s")
-    is_now = "live" in request.query_params and at_s == run.timeline.end_s
-    return Json(glance(run, None if is_now else at_s))
-
-
-async def get_diagnosis(run: WatchedRun, request: Request) -> Response:
-    """Serves the advice and the faults of the whole log so far, and the links to mark, by id."""
-    del request
+def diagnosis_of(run: WatchedRun) -> dict[str, Any]:
+    """Returns the advice and the faults of the whole log so far, and the links to mark, by id."""
     diagnosis, ids = run.whole.diagnosis(), {name: node for node, name in run.sites.items()}
     links = [
         [ids.get(one, one), ids.get(other, other), look]
         for (one, other), look in diagnosis.troubled_links().items()
     ]
     outages = run.whole.troubles.outages[-_OUTAGES_MAX:]
-    return Json(
-        {
-            "findings": run.advice(),
-            "note": diagnosis.note,
-            "table": diagnosis.table(_SITES_MAX),
-            "links": links,
-            "outages": [msgspec.structs.asdict(one) | {"text": str(one)} for one in outages],
-        }
-    )
+    return {
+        "findings": run.advice(),
+        "note": diagnosis.note,
+        "table": diagnosis.table(_SITES_MAX),
+        "links": links,
+        "outages": [msgspec.structs.asdict(one) | {"text": str(one)} for one in outages],
+    }

@@ -4,10 +4,7 @@ from itertools import compress
 from typing import Any, Final
 
 import numpy as np
-from starlette.requests import Request
-from starlette.responses import Response
 
-from p2pgan.dashboard.answers import Json
 from p2pgan.dashboard.state.frames import (
     TOTALS,
     counted,
@@ -15,7 +12,6 @@ from p2pgan.dashboard.state.frames import (
     messages_by_peer,
     spokes,
 )
-from p2pgan.dashboard.state.rows import thinned
 from p2pgan.dashboard.state.timeline import (
     DROPPED,
     FOUND,
@@ -25,6 +21,7 @@ from p2pgan.dashboard.state.timeline import (
     STEPS,
     UNKNOWN,
     Timeline,
+    thinned,
 )
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.record.verdict import (
@@ -176,7 +173,3 @@ def mix_of(timeline: Timeline) -> dict[str, Any]:
         if (one := held.get(node)) is not None
     ]
     return {"classes": classes, "shards": shards, "is_uneven": are_uneven(held.values())}
-
-
-async def get_mix(run: WatchedRun, _: Request) -> Response:
-    return Json(mix_of(run.timeline))

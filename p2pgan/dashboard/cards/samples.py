@@ -8,28 +8,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from starlette.concurrency import run_in_threadpool
-from starlette.exceptions import HTTPException
-from starlette.requests import Request
-from starlette.responses import Response
 
 from p2pgan.api.paths import data_dir
-from p2pgan.config.scorers import TRAINED
-from p2pgan.config.training import SAMPLED_MAX
-from p2pgan.dashboard.answers import Json, number
-from p2pgan.dashboard.catalog import edition_of
 from p2pgan.dashboard.state.timeline import SavedSamples
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.data.sheets import PIXELS_MAX, png_sheet, rearranged
 from p2pgan.errors import P2PGanError, RecordError
-from p2pgan.files import natural
-from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.types import COORDINATOR
 from p2pgan.views.pictures import file_inside
 
 if TYPE_CHECKING:
     from p2pgan.results.saved import SampleStrip
-
-_OF_PROXIES: Final = ("x-forwarded", "x-real-ip", "forwarded", "via")
 
 _GENERATING: Final = threading.Lock()
 """Keeps one generator in memory at a time, although a map asks for thirty nodes at once."""
@@ -111,63 +101,8 @@ def _make(run_toml: Path, paths: list[Path], iterations: float) -> "SampleStrip 
         return kept_samples(run_toml, paths, iterations)
 
 
-def _asked(run: WatchedRun, request: Request) -> tuple[str, int]:
-    """Returns the node id in a request's URL, and how many log records the response may cover.
-
-    That number is the query parameter `record`, and defaults to the whole log.
-    """
-    node, record = request.path_params["node"], number(request, "record")
-    if run.timeline.index(node) is None:
-        raise HTTPException(404, "the run has no such node")
-    count = run.timeline.count
-    return node, count if record is None else int(min(max(record, 0), count))
-
-
-def _count(request: Request, name: str, usual: int) -> int:
-    value = number(request, name)
-    if value is not None and value not in range(1, SAMPLED_MAX + 1):
-        raise HTTPException(400, f"expected a whole number from 1 to {SAMPLED_MAX} as `{name}`")
-    return int(value or usual)
-
-
-async def get_film(run: WatchedRun, request: Request) -> Response:
-    return Json(await film_of(run, *_asked(run, request)))
-
-
-async def get_sheet(run: WatchedRun, request: Request) -> Response:
-    layout = _count(request, "images", SAMPLED_MAX), _count(request, "columns", 8)
-    png = await sheet_of(run, *_asked(run, request), *layout)
-    if png is None:
-        raise HTTPException(404, "this node had saved no samples or generator by then")
-    return Response(png, media_type="image/png")
-
-
-def thumbnail_of(log: Log) -> Path | None:
-    """Returns the path of one node's newest samples PNG, or `None`, without reading the log."""
-    if not isinstance(log, RunDirectory):
-        return None
-    files = next(log.path.glob("nodes/*/samples"), log.path / "nodes").glob("*.png")
-    last = max(files, key=lambda file: natural(file.name), default=None)
-    return last and file_inside(log.path, last)
-
-
-async def get_real(run: WatchedRun, request: Request) -> Response:
-    """Serves a PNG with a few of the run's real training images.
-
-    Unless the data set is public, they go only to a browser on this machine or behind an SSH tunnel
-    to it, never through a proxy. Other clients get an empty response.
-    """
-    host = request.client.host if request.client else ""
-    is_proxied = any(name.startswith(_OF_PROXIES) for name in request.headers)
-    is_here = {host, request.url.hostname} <= {"127.0.0.1", "::1", "localhost"} and not is_proxied
-    png, is_public = None, run.timeline.settings.get("dataset") in TRAINED
-    if isinstance(run.log, RunDirectory) and (is_here or is_public):
-        png = await run_in_threadpool(_real_sheet, run.log.path, edition_of(run.log))
-    return Response(png, 200 if png else 204, {"Cache-Control": "no-store"}, "image/png")
-
-
 @lru_cache(maxsize=32)
-def _real_sheet(path: Path, _edition: object) -> bytes | None:
+def real_sheet(path: Path, _edition: object) -> bytes | None:
     """Returns a PNG of six real images of the run at `path`; `None` if this machine lacks them.
 
     `_edition` is only a cache key, which changes when the run is replaced.

@@ -10,7 +10,6 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.config.scorers import metrics_of
-from p2pgan.dashboard.state.rows import thinned
 from p2pgan.dashboard.state.timeline import (
     DISCARDED,
     DROPPED,
@@ -20,10 +19,11 @@ from p2pgan.dashboard.state.timeline import (
     RECEIVED,
     SENT,
     Timeline,
+    thinned,
 )
 from p2pgan.record.traffic import COUNTED
 from p2pgan.types import COORDINATOR
-from p2pgan.views.liveness import STATUSES
+from p2pgan.views.troubles import STATUSES
 
 FIGURES: Final[Mapping[str, Any]] = {
     "status": 0,

@@ -8,14 +8,8 @@ from p2pgan.record.schema import Record
 from p2pgan.text.escaping import printable
 from p2pgan.types import COORDINATOR
 from p2pgan.views.site_names import Names, renamed
-from p2pgan.views.terminal.sentences import (
-    DETAILS,
-    Narrator,
-    StatusChange,
-    Weight,
-    text_of,
-    weigh,
-)
+from p2pgan.views.terminal.live import Narrator
+from p2pgan.views.terminal.sentences import DETAILS, StatusChange, Weight, text_of, weigh
 
 UNTOLD: Final = (DETAILS - {"run_started"}) | {"round_finished"}
 """Frequent record kinds that are counted and drawn but make no line."""

@@ -25,22 +25,27 @@ from p2pgan.dashboard.state.frames import (
     points,
 )
 from p2pgan.dashboard.state.news import NewsLine
-from p2pgan.dashboard.state.rows import BEFORE, thinned
-from p2pgan.dashboard.state.timeline import Timeline
+from p2pgan.dashboard.state.timeline import BEFORE, Timeline, thinned
 from p2pgan.errors import OverlayError, P2PGanError, RecordError
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
-from p2pgan.record.closing import with_names
-from p2pgan.record.rundir import GrowingLog, Log, RunDirectory, is_summed_up, last_written_s, retold
+from p2pgan.record.problems import with_names
+from p2pgan.record.rundir import (
+    GrowingLog,
+    Log,
+    RunDirectory,
+    is_summed_up,
+    last_written_s,
+    retold,
+)
 from p2pgan.record.schema import Record, RunOutcome
 from p2pgan.stored.settings import current
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import as_used, setup_of
 from p2pgan.views.diagnosis.findings import Finding
 from p2pgan.views.pictures import file_inside
-from p2pgan.views.sharing import shared_settings
-from p2pgan.views.site_names import named, site_names
+from p2pgan.views.site_names import named, shared_settings, site_names
 from p2pgan.views.stored_outcome import outcome_of
 from p2pgan.views.summary import RunState
 
@@ -436,3 +441,21 @@ class Playback:
         before, self._moment = self._moment, self._moment.copy()
         self._moment.advance(end)
         return {"at_s": at_s, **self._run.frame(before, self._moment)}
+
+
+Stamp = tuple[tuple[int, int, int], ...]
+
+
+def stamp_of(*files: Path) -> Stamp:
+    """Returns the modification time (ns), size and inode of each file that exists."""
+    stamps = []
+    for file in files:
+        with suppress(OSError):
+            status = file.stat()
+            stamps.append((status.st_mtime_ns, status.st_size, status.st_ino))
+    return tuple(stamps)
+
+
+def edition_of(log: Log) -> Stamp:
+    """Returns a fingerprint of a run's files that changes if the run is deleted or recreated."""
+    return stamp_of(log.run_toml, log.overlay_json) if isinstance(log, RunDirectory) else ()

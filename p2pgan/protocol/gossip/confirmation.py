@@ -39,8 +39,7 @@ from p2pgan.protocol.messages import MAX_MISSING, MAX_SECONDS, Confirm, Member, 
 from p2pgan.protocol.settings import LastStepSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Parcel
 from p2pgan.record import schema
-from p2pgan.record.absences import Absences
-from p2pgan.record.result import is_majority, missing_from
+from p2pgan.record.absences import Absences, is_majority, missing_from
 from p2pgan.record.schema import MissingReason
 
 _REASONS: Final[tuple[MissingReason, ...]] = get_args(MissingReason)

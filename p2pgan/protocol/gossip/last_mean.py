@@ -31,7 +31,7 @@ from p2pgan.protocol.settings import LastStepSettings
 from p2pgan.protocol.suspicions import GATE_REASONS
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 from p2pgan.record import schema
-from p2pgan.record.result import is_majority
+from p2pgan.record.absences import is_majority
 from p2pgan.text.wording import names_text
 from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
 

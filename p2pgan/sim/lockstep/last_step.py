@@ -17,7 +17,7 @@ from p2pgan.mixing.last_step import WORST, Schedule, Stage, Voter
 from p2pgan.mixing.peer_selection import Arrivals, Neighbors
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.experiment import Experiment
-from p2pgan.record.result import is_majority, missing_from
+from p2pgan.record.absences import is_majority, missing_from
 from p2pgan.record.schema import MissingReason
 from p2pgan.sim.lockstep.exchange import Entry, ExchangeLog
 from p2pgan.sim.parallel.ranks import RankNodes

@@ -13,14 +13,14 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import positions
 from p2pgan.overlay.properties import IDEAL_LINK
 from p2pgan.record import schema
+from p2pgan.record.order import RecordClock
 from p2pgan.record.rundir import Log
 from p2pgan.record.schema import Record
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import overlay_with, traits_of
-from p2pgan.views.clock import RecordClock
 from p2pgan.views.diagnosis.evidence import Evidence, Pair, pair_of
 from p2pgan.views.diagnosis.links import measured_links
-from p2pgan.views.sharing import Sharing
+from p2pgan.views.site_names import Sharing
 from p2pgan.views.summary import RunState
 from p2pgan.views.vectors.exchanges import Edge
 

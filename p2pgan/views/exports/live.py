@@ -21,7 +21,7 @@ from p2pgan.temporary import exit_at_once
 from p2pgan.text.escaping import printable
 from p2pgan.views.exports.series import MetricPoint, Series
 from p2pgan.views.exports.trackers import End, Target, Tracked, Tracker
-from p2pgan.views.sharing import shared_settings
+from p2pgan.views.site_names import shared_settings
 
 LOOK_S: Final = 1.0
 """Polling interval of the log."""

@@ -17,9 +17,9 @@ from typing import Any, Final
 from p2pgan.config.scorers import LOSS, titles_of, worded
 from p2pgan.files import natural
 from p2pgan.record import schema
+from p2pgan.record.order import RecordClock
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import Record, encode
-from p2pgan.views.clock import RecordClock
 from p2pgan.views.terminal.sentences import weight_of, words
 from p2pgan.views.terminal.tail import fields_of
 from p2pgan.views.vectors.accounts import REPEATED

@@ -16,8 +16,7 @@ from typing import Any, Final, Literal, NamedTuple, Protocol, Self
 
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.text.escaping import printable, shell_word
-from p2pgan.views.exports.series import OVER_NODES, MetricPoint
-from p2pgan.views.exports.tensorboard import EventFiles
+from p2pgan.views.exports.series import OVER_NODES, EventFiles, MetricPoint
 
 NODES_MAX: Final = 32
 """The most nodes that get their own curves at a tracking service, which draws a chart for each."""

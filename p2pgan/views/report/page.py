@@ -23,21 +23,19 @@ from p2pgan.config.scorers import Metric, networks_of, shown_metrics, titles_of
 from p2pgan.config.sites import dataset_text
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
-from p2pgan.record.closing import outcome_lines
 from p2pgan.record.comparable import plus_minus
 from p2pgan.record.history import figure_in
 from p2pgan.record.parts import is_there
-from p2pgan.record.recognition import FORGOTTEN
+from p2pgan.record.problems import outcome_lines
 from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.record.scores import FORGOTTEN
 from p2pgan.record.traffic import kinds_table
 from p2pgan.record.verdict import status_and_title
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.wording import bytes_text, count_text, duration_text, figure_text, like
 from p2pgan.views.algorithms import setup_of
-from p2pgan.views.report.collected import ReportData, last_pictures
-from p2pgan.views.report.figures import Figures, svg_uri
-from p2pgan.views.sharing import Sharing, shared_settings
-from p2pgan.views.site_names import site_names
+from p2pgan.views.report.figures import Figures, ReportData, last_pictures, svg_uri
+from p2pgan.views.site_names import Sharing, shared_settings, site_names
 from p2pgan.views.summary import RunState, RunSummary, result_of
 from p2pgan.views.terminal.overview import progress_text
 from p2pgan.views.vectors.mixing import staleness_table

@@ -21,8 +21,8 @@ from p2pgan.config.scorers import (
     titles_of,
 )
 from p2pgan.config.sites import dataset_text, names_by_node
-from p2pgan.record.closing import outcome_lines, time_text, traffic_text
 from p2pgan.record.comparable import plus_minus
+from p2pgan.record.problems import outcome_lines, time_text, traffic_text
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
 from p2pgan.views.diagnosis.findings import Diagnosis

@@ -7,10 +7,9 @@ from typing import Any, Final
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.scorers import shown_metrics
 from p2pgan.config.uncertainty import FEW_TESTS, TESTS_MIN
-from p2pgan.record.closing import outcome_lines, time_text, traffic_text, with_names
 from p2pgan.record.comparable import summary_lacks_tests
 from p2pgan.record.history import figure_in
-from p2pgan.record.problems import warnings_of
+from p2pgan.record.problems import outcome_lines, time_text, traffic_text, warnings_of, with_names
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import FOR_UNEVEN, minds_skew

@@ -7,8 +7,13 @@ from typing import Any
 from p2pgan.errors import RecordError
 from p2pgan.files import natural
 from p2pgan.record.history import figure_in
-from p2pgan.record.recognition import FORGOTTEN, Classes, Recognitions, recognition_statistics
-from p2pgan.record.scores import QUALITY_FIGURES
+from p2pgan.record.scores import (
+    FORGOTTEN,
+    QUALITY_FIGURES,
+    Classes,
+    Recognitions,
+    recognition_statistics,
+)
 from p2pgan.record.traffic import Direction, Prediction, TrafficRow
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import bytes_text, count_text, number_text

@@ -11,11 +11,11 @@ import msgspec
 
 from p2pgan.errors import RecordError, unknown_name
 from p2pgan.files import natural
+from p2pgan.record.order import RecordClock
 from p2pgan.record.rundir import GrowingLog, Log, records_of
 from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import bytes_text, number_text
-from p2pgan.views.clock import RecordClock
 
 _ENVELOPE = set(Envelope.__struct_fields__)
 

@@ -2,8 +2,7 @@
 
 from pathlib import Path
 
-from p2pgan.comparison.cluster.job import order_of
-from p2pgan.comparison.cluster.submissions import Submission
+from p2pgan.comparison.cluster.job import Submission, order_of
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid, plan
 from p2pgan.config.run import RunConfig

@@ -8,12 +8,14 @@ import pytest
 import torch
 
 from p2pgan.comparison.cluster import job
-from p2pgan.comparison.directory import try_lock
+from p2pgan.comparison.cluster.job import open_submissions
+from p2pgan.comparison.directory import ComparisonDirectory, try_lock
 from p2pgan.comparison.grid import Grid, plan
 from p2pgan.config.run import RunConfig
+from p2pgan.errors import RecordError
 from p2pgan.plan.own_code.loading import admit
 from p2pgan.record.rundir import RunDirectory
-from tests.comparison.cluster.given import PAIR
+from tests.comparison.cluster.given import PAIR, submitted
 
 
 @pytest.fixture
@@ -81,3 +83,25 @@ def test_an_order_that_another_job_holds_is_not_trained_twice(plain_order, monke
     with job.lock_of(plain_order).open("wb") as file:
         assert try_lock(file)
         assert job.main(str(plain_order)) == job.EXIT_STOPPED
+
+
+def test_it_is_open_from_before_its_jobs_until_it_is_closed(tmp_path):
+    made = submitted(tmp_path)
+    assert open_submissions(ComparisonDirectory(tmp_path)) == [made]
+    assert made.folder.stat().st_mode & 0o777 == 0o700
+    made.note_id("7")
+    made.log(1).write_text("first\nlast \x1b[2J\n\n")
+    (made.folder / "7_1_submitted.pkl").touch()
+    made.close()
+    assert open_submissions(ComparisonDirectory(tmp_path)) == []
+    assert [file.name for file in made.folder.iterdir()] == ["7_1_0_log.out"]
+    assert made.last_line(1).startswith("last ")
+    assert made.last_line(1).isprintable()
+    assert made.last_line(0) == ""
+
+
+@pytest.mark.parametrize("text", ["", '{"engine": "slurm", "runs": ["a"], "id": "--me"}'])
+def test_a_damaged_record_is_not_taken_for_none(tmp_path, text):
+    submitted(tmp_path).file.write_text(text)
+    with pytest.raises(RecordError, match=r"at .*p2pgan-.*json"):
+        open_submissions(ComparisonDirectory(tmp_path))

@@ -27,8 +27,8 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.types import COORDINATOR
-from p2pgan.views.liveness import STATUSES
 from p2pgan.views.report.page import report
+from p2pgan.views.troubles import STATUSES
 from tests.views.moves import figures_of
 
 

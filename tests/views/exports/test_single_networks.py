@@ -5,8 +5,7 @@ import re
 import pytest
 
 import p2pgan
-from p2pgan.dashboard.catalog import Catalog
-from p2pgan.dashboard.run_list import Overview
+from p2pgan.dashboard.run_list import Catalog, Overview
 from p2pgan.overlay.files import to_node_link
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.views.exports.graph import graph_of

@@ -6,6 +6,7 @@ from typing import get_args
 import pytest
 
 from p2pgan.protocol.messages import RefusalCode
+from p2pgan.record.order import RecordClock
 from p2pgan.record.schema import (
     Consensus,
     FaultInjected,
@@ -22,20 +23,15 @@ from p2pgan.record.schema import (
     VectorSent,
     kind_of,
 )
-from p2pgan.views.clock import RecordClock
-from p2pgan.views.terminal.sentences import (
+from p2pgan.views.terminal.live import (
     LINES_AT_ONCE,
     LINES_PER_S,
     PROGRESS_S,
-    REFUSALS,
     MergedView,
     Narrator,
     Teller,
-    line_in_words,
-    sentence,
-    weight_of,
-    words,
 )
+from p2pgan.views.terminal.sentences import REFUSALS, line_in_words, sentence, weight_of, words
 
 VECTOR = {"peer": "1", "round": 2, "nets": ["G"], "exchange": "x", "bytes": 4}
 

@@ -9,7 +9,7 @@ import tomli_w
 from typer.testing import CliRunner
 
 from p2pgan.cli.logs import app
-from p2pgan.views.sharing import shared_settings
+from p2pgan.views.site_names import shared_settings
 
 MARK = "Zq7"
 

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from p2pgan.record.repeats import LASTING_S, Repeats
+from p2pgan.views.terminal.live import LASTING_S, Repeats
 
 CONDITIONS = [
     [("node_degraded", {"is_degraded": is_on}) for is_on in (True, False)],

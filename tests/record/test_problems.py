@@ -5,8 +5,14 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from p2pgan.record.closing import next_command, outcome_lines, with_names
-from p2pgan.record.problems import KINDS, warnings_of, worded
+from p2pgan.record.problems import (
+    KINDS,
+    next_command,
+    outcome_lines,
+    warnings_of,
+    with_names,
+    worded,
+)
 from p2pgan.record.schema import Problem, RunOutcome
 
 OUTCOME = RunOutcome(
