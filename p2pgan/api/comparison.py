@@ -12,6 +12,7 @@ from p2pgan.api.grid_progress import grid_progress
 from p2pgan.api.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from, recipe_named
 from p2pgan.api.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.api.progress import stderr_lines
+from p2pgan.api.releasing import sampler_for_figure
 from p2pgan.api.remarks import warn
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
@@ -182,7 +183,7 @@ def compare(
         deferred_sigterm(),
     ):
         interrupted = play.compare(base, design, directory, data_dir(), watcher, spread)
-    results = write_results(directory)
+    results = write_results(directory, sampler_for_figure)
     if results.mixed:
         warn(f"the runs were trained by different code: {'; '.join(results.mixed)}")
     for line in results.damaged:

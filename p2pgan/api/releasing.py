@@ -1,5 +1,6 @@
 """Lets samples and exports leave a run, unless its generator is known to leak."""
 
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -9,7 +10,7 @@ import numpy as np
 from p2pgan.api.changed_images import warn_if_changed
 from p2pgan.api.evaluation import Evaluation
 from p2pgan.api.generators import Choice, warn_if_unfinished
-from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
+from p2pgan.errors import CheckpointError, ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.exports import KINDS, TENSORS, endings, is_export
@@ -137,6 +138,17 @@ def sampler_for_release(
         return sampler
     check = examined(run, nodes, data, accept_leak=accept_leak).check
     return replace(sampler, are_copies=check.are_copies) if check else sampler
+
+
+def sampler_for_figure(
+    run: Run, nodes: list[str], seed: int, data: str | None = None
+) -> Sampler | None:
+    """Returns the sampler for a release; `None` if that is refused, or cannot be examined."""
+    run.sampler(nodes, seed)  # damaged files are an error
+    with suppress(ConfigError, CheckpointError):
+        quiet = replace(run, say=unheard)
+        return sampler_for_release(quiet, nodes, seed, 1.0, data=data, accept_leak=False)
+    return None
 
 
 def check_export(out: Path, *, is_own: bool, force: bool) -> None:

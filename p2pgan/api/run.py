@@ -23,7 +23,7 @@ from p2pgan.api.data import settings_of
 from p2pgan.api.evaluation import Evaluation, check_samples, quality_document, scores_document
 from p2pgan.api.generators import label_of
 from p2pgan.api.paths import PathLike, absolute, data_dir
-from p2pgan.api.releasing import check_export, sampler_for_release, write_export
+from p2pgan.api.releasing import check_export, sampler_for_figure, sampler_for_release, write_export
 from p2pgan.config.scorers import WITHOUT_CLASSES, titles_of, worded
 from p2pgan.config.sites import node_of
 from p2pgan.config.toml import to_tables
@@ -512,13 +512,20 @@ class Run:
             return self._evaluation(samples, place, node, everybody=everybody).copies(path)
 
     def plot(self) -> "Figure":
-        """Returns a figure of score curves and samples, to show in a notebook or `savefig`."""
+        """Returns a figure of score curves and samples, to show in a notebook or `savefig`.
+
+        Like `sample`, it leaves out copies of training images, and any generator that copies.
+        """
         from p2pgan.api.figures import run_figure
 
         has_images = self._has_networks and not self._saved.is_single
         shown = spread_out(self.nodes, saved.PICTURED_NODES) if has_images else []
-        seed = self._saved.config.seed
-        images = {node: self._saved.images(node, PLOTTED_SAMPLES, seed) for node in shown}
+        images: dict[str, Floats] = {}
+        with self._real(None) as own:
+            seed = self._saved.config.seed
+            if shown and (sampler := sampler_for_figure(self._saved, shown, seed, own)):
+                rows = np.split(sampler.images(PLOTTED_SAMPLES * len(shown)), len(shown))
+                images = dict(zip(shown, rows, strict=True))
         return run_figure(summarise(self._saved.directory), images)
 
     def export(

@@ -168,9 +168,10 @@ def compare(
 
 def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
     """Writes a comparison's tables and figures into its directory, and prints its main results."""
+    from p2pgan.api.releasing import sampler_for_figure
     from p2pgan.comparison.results import write_results
 
-    results = write_results(directory)
+    results = write_results(directory, sampler_for_figure)
     if results.mixed:
         say(f"runs were made by different versions: {'; '.join(results.mixed)}")
     for line in results.damaged:

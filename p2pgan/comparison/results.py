@@ -1,8 +1,10 @@
 """Makes the tables and figures of a comparison from its run directories, without training."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+
+import numpy as np
 
 from p2pgan.comparison.contests import contests, lacks_tests
 from p2pgan.comparison.curves import Curve, costs_document, read_curve, read_virtual_curve
@@ -18,7 +20,9 @@ from p2pgan.comparison.read import FinalRecord, GridResults, Group, Row, labeled
 from p2pgan.comparison.tables import omissions_text, overview, to_csv, to_document, to_markdown
 from p2pgan.config.uncertainty import FEW_TESTS
 from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.gan.sampler import Sampler, with_masks
 from p2pgan.paper import publish
+from p2pgan.pixels import Floats
 from p2pgan.record.rundir import write_text_atomic
 from p2pgan.results.saved import Run
 from p2pgan.text.wording import number_text
@@ -27,6 +31,10 @@ from p2pgan.views.terminal.sentences import node_name
 
 SAMPLES = 12
 """The number of sample images per row."""
+
+Released = Callable[[Run, list[str], int], Sampler | None]
+"""Gives the nodes' samples at a seed without copies of training images; `None` if it is known to
+copy. Figures are passed on."""
 
 
 @dataclass(frozen=True)
@@ -45,11 +53,11 @@ class Results:
     """A line with cause and remedy for each damaged run that the figures leave out."""
 
 
-def write_results(directory: ComparisonDirectory) -> Results:
+def write_results(directory: ComparisonDirectory, released: Released) -> Results:
     """Writes the tables and figures of all existing runs. The same runs give the same tables.
 
     A run whose log, settings or networks cannot be read appears in the tables, but not in the
-    figures that need those files.
+    figures that need those files. The samples come from `released`.
 
     Raises:
         RecordError: if the directory holds no comparison, or a file cannot be written.
@@ -63,7 +71,7 @@ def write_results(directory: ComparisonDirectory) -> Results:
     for suffix, text in texts.items():
         write_text_atomic(directory.table(suffix), text)
     figures = draw(readable.shown, readable.shown_curves, directory.figures)
-    figures += _draw_samples(readable.shown, readable, directory)
+    figures += _draw_samples(readable, released, directory)
     paths = [*(directory.table(suffix) for suffix in texts), *figures]
     return Results(texts["json"], summary, paths, comparison.mixed, [*readable.damaged.values()])
 
@@ -165,7 +173,7 @@ def _check_whole(curve: Curve, row: Row, at: str) -> None:
 
 
 def _draw_samples(
-    comparison: GridResults, readable: _Readable, directory: ComparisonDirectory
+    readable: _Readable, released: Released, directory: ComparisonDirectory
 ) -> list[Path]:
     """Draws generated images of every method, one figure per node count; returns the PNG files.
 
@@ -174,15 +182,16 @@ def _draw_samples(
     from p2pgan.comparison.panels import caption_of, file_name
     from p2pgan.views.pictures import samples_figure
 
+    comparison = readable.shown
     paths, counted = [], comparison.samples(comparison.judged_by_node)
     for combination in comparison.combinations():
         groups = comparison.of(combination)
         sizes = sorted({group.nodes for group in groups if group.nodes > 1} or {1})
         for nodes in sizes:
             of_size = [group for group in groups if group.nodes in (1, nodes) and group.whole]
-            rows = dict(row for group in of_size for row in _samples(group.whole[0], readable))
-            if rows:
-                path = directory.figures / file_name(f"samples-n{nodes}", combination)
+            found = [_samples(group.whole[0], readable, released) for group in of_size]
+            path = directory.figures / file_name(f"samples-n{nodes}", combination)
+            if rows := dict(filter(None, found)):
                 on = f"; FID on {counted}" if counted else ""
                 details = f"n = {nodes}; node with median FID, first seed{on}"
                 caption = caption_of(f"Samples at the end, {details}", combination)
@@ -191,26 +200,28 @@ def _draw_samples(
     return paths
 
 
-def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
-    """Returns `[(label, generated images)]` for a run, or `[]` if it is damaged or is not a GAN."""
-    from p2pgan.gan.sampler import with_masks
+def _samples(row: Row, readable: _Readable, released: Released) -> tuple[str, Floats] | None:
+    """Returns a run's label and samples, or `None` if it is damaged or is not a GAN."""
     from p2pgan.results.sheets import side_by_side
 
     if row.cell.run not in readable.runs or readable.runs[row.cell.run][0].is_single:
-        return []
+        return None
     run, curve = readable.runs[row.cell.run]
     cell, fids = row.cell, curve.at_end["fid"]
     try:
         ranked = sorted(fids, key=lambda node: fids[node]) or list(run.overlay.nodes)
         node = ranked[(len(ranked) - 1) // 2]
-        sampler = with_masks(run._user_sampler([node], cell.seed))
-        samples = sampler.images(SAMPLES // 2 if run.config.mask_labels else SAMPLES)
+        if (sampler := released(run, [node], cell.seed)) is None:
+            blank = np.ones((1, *run.model.image_shape), np.float32)
+            why = "diverged" if row.state == "diverged" else "not shown: it copies training images"
+            return f"{cell.name}, {why}", blank
+        samples = with_masks(sampler).images(SAMPLES // 2 if run.config.mask_labels else SAMPLES)
     except P2PGanError as error:
         readable.leave_out(row, error)
-        return []
+        return None
     name = site_names(run.directory).get(node) or node_name(node)
     of_node = f", {name}" if cell.nodes > 1 else ""
     fid = "diverged" if row.state == "diverged" else "not scored"
     fid = f"FID {number_text(fids[node])}" if node in fids else fid
     shown = side_by_side(samples, run.model.image_shape[0], _meaning=run.config._mask_meaning)
-    return [(f"{cell.name}{of_node}, {fid}", shown)]
+    return f"{cell.name}{of_node}, {fid}", shown

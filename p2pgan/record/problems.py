@@ -106,6 +106,11 @@ def status_of(problems: Iterable[Problem], *, has_own_images: bool) -> int:
     return next((status for status in statuses if status != SUCCEEDED), SUCCEEDED)
 
 
+def nears_images(outcome: RunOutcome | None) -> bool:
+    """Returns whether a run has found that its samples near its training images."""
+    return outcome is not None and any(one.code == "nears_images" for one in outcome.problems)
+
+
 def is_lasting(outcome: RunOutcome) -> bool:
     """Returns whether a node has failed in a way that starting it again, alone, cannot mend."""
     codes = {problem.code for problem in outcome.problems}
@@ -207,7 +212,7 @@ def next_command(outcome: RunOutcome, run: Path, model: str) -> str:
     if not (outcome.state == "finished" and outcome.fingerprint and model):
         return f"p2pgan logs summary {shell_word(run)}"
     code = " --model FILE.py:NAME" if is_own(model) else ""
-    if any(problem.code == "nears_images" for problem in outcome.problems):  # `sample` may refuse
+    if nears_images(outcome):  # `sample` may refuse
         return f"p2pgan audit {shell_word(run)}{code}"
     return f"p2pgan sample {shell_word(run)}{code} --count 1000 --out samples"
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from p2pgan.api.releasing import sampler_for_figure
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.comparison.read import GridResults, Group, fits, labeled, read
 from p2pgan.comparison.results import write_results
@@ -183,7 +184,7 @@ def test_people_read_the_label_and_programs_the_stored_name(comparison, add, mon
     )
     for name in ("gossip", HALF):
         add(name, 2, summary=whole_summary(20.0))
-    results = write_results(comparison)
+    results = write_results(comparison, sampler_for_figure)
     assert "half" in legends
     assert "| half " in results.overview
     assert HALF not in results.overview + "".join(legends)

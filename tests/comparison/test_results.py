@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan.api.releasing import sampler_for_figure
 from p2pgan.comparison import curves as comparison_curves
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid
@@ -48,7 +49,7 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> ComparisonDirectory:
 
 @pytest.fixture(scope="module")
 def results(directory):
-    return write_results(directory)
+    return write_results(directory, sampler_for_figure)
 
 
 def test_tables_and_figures_are_written_and_named(directory, results) -> None:
@@ -72,7 +73,7 @@ def test_each_log_is_read_once(
         return records_of(log)
 
     monkeypatch.setattr(comparison_curves, "records_of", reading)
-    write_results(directory)
+    write_results(directory, sampler_for_figure)
     assert sorted(was_read) == sorted(str(directory.run(c)) for c in directory.read().cells)
 
 
@@ -80,7 +81,7 @@ def test_the_same_grid_twice_gives_the_same_tables_byte_for_byte(
     directory: ComparisonDirectory, tmp_path: Path, results
 ) -> None:
     again = made(tmp_path / "again")
-    write_results(again)
+    write_results(again, sampler_for_figure)
     for suffix in TABLES:
         assert directory.table(suffix).read_bytes() == again.table(suffix).read_bytes()
     figures = sorted(path.name for path in again.figures.iterdir())
@@ -91,7 +92,7 @@ def test_the_same_grid_twice_gives_the_same_tables_byte_for_byte(
 @pytest.mark.always
 def test_no_comparison(tmp_path: Path) -> None:
     with pytest.raises(RecordError, match=r"compare\.toml"):
-        write_results(ComparisonDirectory(tmp_path))
+        write_results(ComparisonDirectory(tmp_path), sampler_for_figure)
 
 
 @pytest.fixture
@@ -105,6 +106,17 @@ def damaged(
     shutil.copytree(directory.path, there.path)
     shutil.rmtree(there.figures, ignore_errors=True)
     return there
+
+
+def test_a_generator_that_is_not_released_has_a_blank_row(damaged, monkeypatch) -> None:
+    def released(run, nodes, seed):
+        return sampler_for_figure(run, nodes, seed) if run.config.nodes == 1 else None
+
+    rows = {}
+    monkeypatch.setattr("p2pgan.views.pictures.samples_figure", lambda one, _: rows.update(one))
+    write_results(damaged, released)
+    assert (rows.pop("gossip, not shown: it copies training images") == 1).all()
+    assert [len(images) for images in rows.values()] == [12]
 
 
 @pytest.mark.parametrize(
@@ -123,7 +135,7 @@ def test_a_damaged_run_is_in_the_tables_and_in_no_figure_that_needs_it(
         if not is_gone:
             broken.write_bytes(b"\xff garbage\n\n")
     assert not compare(BASE, GRID, damaged, Path("no-data-needed"), Silent())  # type: ignore[arg-type]
-    results = write_results(damaged)
+    results = write_results(damaged, sampler_for_figure)
     [told] = results.damaged
     assert told.startswith("gossip-n2-s0 is left out of figures: ")
     assert f"remove {damaged.path}/runs/gossip-n2-s0 and run the same command" in told
@@ -133,13 +145,13 @@ def test_a_damaged_run_is_in_the_tables_and_in_no_figure_that_needs_it(
 
 
 def test_a_damaged_run_is_trained_again_once_it_is_removed(damaged: ComparisonDirectory) -> None:
-    whole = write_results(damaged).json
+    whole = write_results(damaged, sampler_for_figure).json
     there = damaged.path / "runs/gossip-n2-s0"
     (there / "run.toml").unlink()
-    assert write_results(damaged).damaged
+    assert write_results(damaged, sampler_for_figure).damaged
     shutil.rmtree(there)
     assert not compare(BASE, GRID, damaged, Path("no-data-needed"), Silent())  # type: ignore[arg-type]
-    results = write_results(damaged)
+    results = write_results(damaged, sampler_for_figure)
     assert (results.damaged, results.json) == ([], whole)
 
 
@@ -149,7 +161,7 @@ def test_a_log_that_was_cut_is_a_damaged_one(damaged: ComparisonDirectory, kept:
         events = damaged.run(cell).events
         lines = events.read_bytes().splitlines(keepends=True)
         events.write_bytes(b"".join(lines[: int(kept * len(lines))]))
-    results = write_results(damaged)
+    results = write_results(damaged, sampler_for_figure)
     assert len(results.damaged) == 4
     assert all(" of 4 iterations" in told for told in results.damaged)
     assert {path.parent.name for path in results.paths} == {"damaged"}
@@ -160,7 +172,7 @@ def test_single_networks_are_compared_by_loss_and_accuracy(tmp_path):
     base = RunConfig(model="classifier-digits", iterations=4, exchange_every=2, device="cpu")
     grid = Grid(algorithms=("asgd", "centralised"), nodes=(2,))
     compare(base, grid, directory, Path("no-data-needed"), Silent())
-    results = write_results(directory)
+    results = write_results(directory, sampler_for_figure)
     assert not results.damaged
     assert not list(directory.figures.glob("samples*"))
     assert results.overview.startswith("## Loss at the end")
@@ -175,7 +187,7 @@ def test_a_log_that_ends_before_its_summary_is_named_but_stays_in_the_table(
 ):
     monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *drawn: [])
     add("gossip", 2, summary=summary(7.0) | {"iterations": 41})
-    results = write_results(comparison)
+    results = write_results(comparison, sampler_for_figure)
     [told] = results.damaged
     assert "the log ends after 40 of 41 iterations" in told
     assert "| gossip | 7 |" in results.overview

@@ -26,7 +26,7 @@ from p2pgan.errors import P2PGanError
 from p2pgan.record.comparable import plus_minus
 from p2pgan.record.history import figure_in
 from p2pgan.record.parts import is_there
-from p2pgan.record.problems import outcome_lines
+from p2pgan.record.problems import nears_images, outcome_lines
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.record.scores import FORGOTTEN
 from p2pgan.record.traffic import kinds_table
@@ -179,8 +179,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     summary = state.summary(outcome and sharing.fields(outcome))
     tables, figures = _tables(log) or state.history.settings, Figures(state, summary, data)
     # A report is passed on, so it shows no samples that may be near copies of real images.
-    copies = outcome and any(problem.code == "nears_images" for problem in outcome.problems)
-    folder = log.path if isinstance(log, RunDirectory) and not copies else None
+    folder = log.path if isinstance(log, RunDirectory) and not nears_images(outcome) else None
     samples = data.samples(folder) if folder else {}
     main = shown_metrics(summary.scorer, summary.metrics)["fid"]
     return filled(
