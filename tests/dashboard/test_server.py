@@ -81,7 +81,7 @@ def events(answer):
 @pytest.mark.slow
 @pytest.mark.parametrize(("headers", "status"), [({}, 200), ({"x-forwarded-for": "10.1.1.1"}, 204)])
 def test_a_users_real_images_pass_no_proxy(ask, monkeypatch, headers, status):
-    monkeypatch.setattr("p2pgan.dashboard.cards.samples._real_sheet", lambda *_: b"\x89PNG")
+    monkeypatch.setattr("p2pgan.dashboard.server.real_sheet", lambda *_: b"\x89PNG")
     assert ask(f"{RUN}/real.png", **headers).status_code == status
 
 
@@ -219,7 +219,7 @@ def test_the_status_strip_respects_the_playback_time(run, ask):
 
 
 def test_only_a_live_strip_counts_the_time_since_the_last_record(ask, monkeypatch):
-    monkeypatch.setattr("p2pgan.dashboard.cards.glance.glance", lambda _, at_s: [at_s])
+    monkeypatch.setattr("p2pgan.dashboard.server.glance", lambda _, at_s: [at_s])
     assert ask(f"{RUN}/glance?at_s=3").json() == [3]
     assert ask(f"{RUN}/glance?at_s=3&live").json() == [None]
 
@@ -281,7 +281,7 @@ def test_a_stream_begins_at_the_asked_time_and_plays_at_the_asked_speed(ask, mon
 def test_only_public_real_images_pass_a_proxy(run, ask, monkeypatch, dataset, status):
     run.directory.events.unlink()
     run.write("", RunStarted(config={"dataset": dataset}, versions={}), 0)
-    monkeypatch.setattr("p2pgan.dashboard.cards.samples._real_sheet", lambda *_: b"\x89PNG")
+    monkeypatch.setattr("p2pgan.dashboard.server.real_sheet", lambda *_: b"\x89PNG")
     assert ask(f"{RUN}/real.png").status_code == 200
     assert ask(f"{RUN}/real.png", via="1.1 hub").status_code == status
 

@@ -16,7 +16,7 @@ from p2pgan.views.vectors.exchanges import matrix_of, tally
 
 def test_the_matrix_counts_what_arrived(run):
     matrix = matrix_of(tally(run), "count")
-    assert matrix.nodes == ["a", "b", "c"]
+    assert tally(run).nodes() == ["a", "b", "c"]
     npt.assert_array_equal(matrix.values_NN, [[0, 2, 0], [0, 0, 1], [0, 0, 0]])
 
 
@@ -111,7 +111,7 @@ def test_the_log_of_one_node_knows_its_own_side(tmp_path, lines, write):
     path = tmp_path / "events.jsonl"
     write(path, [line for line in lines if line[0] == "b"])
     matrix = matrix_of(tally(path), "count")
-    assert matrix.nodes == ["a", "b", "c"]
+    assert tally(path).nodes() == ["a", "b", "c"]
     npt.assert_array_equal(matrix.values_NN, [[0, 2, 0], [0, 0, 0], [0, 0, 0]])
 
 
