@@ -27,6 +27,8 @@ from p2pgan.cli import (
     recipes,
     results,
     runs,
+    sample,
+    score,
     simulate,
     train,
     up,
@@ -35,7 +37,6 @@ from p2pgan.cli.advice import for_command
 from p2pgan.cli.completion import rejoined
 from p2pgan.cli.group import group
 from p2pgan.cli.terminal import say
-from p2pgan.cli.withdraw import withdraw
 from p2pgan.errors import CheckFailed, P2PGanError, out_of_memory
 from p2pgan.system.limits import limit_threads
 from p2pgan.system.shell import encode_any_text, open_closed_streams
@@ -73,13 +74,13 @@ app.command(rich_help_panel=TRAIN)(up.up)
 
 app.command(rich_help_panel=RESULTS)(runs.runs)
 app.command(rich_help_panel=RESULTS)(dashboard.dashboard)
-app.command(rich_help_panel=RESULTS)(results.sample)
-app.command(rich_help_panel=RESULTS)(results.score)
+app.command(rich_help_panel=RESULTS)(sample.sample)
+app.command(rich_help_panel=RESULTS)(score.score)
 app.command(rich_help_panel=RESULTS)(results.audit)
 app.command(rich_help_panel=RESULTS)(results.export)
-app.command(rich_help_panel=RESULTS)(results.personalise)
-app.command("personalize", hidden=True)(results.personalise)
-app.command(rich_help_panel=RESULTS)(withdraw)
+app.command(rich_help_panel=RESULTS)(score.personalise)
+app.command("personalize", hidden=True)(score.personalise)
+app.command(rich_help_panel=RESULTS)(results.withdraw)
 app.add_typer(logs.app, name="logs", rich_help_panel=RESULTS)
 
 app.command(rich_help_panel=PREPARE)(recipes.recipes)

@@ -1,4 +1,4 @@
-"""Holds the meeting of `protocol.links._meeting` on a daemon's own sockets, before it trains."""
+"""Holds the meeting of `protocol.links.meeting` on a daemon's own sockets, before it trains."""
 
 import math
 import threading

@@ -511,7 +511,7 @@ class Start(msgspec.Struct, frozen=True, array_like=True, order=True):
 
 
 class Findings(msgspec.Struct, frozen=True, kw_only=True):
-    """What a daemon has heard of all sites' images; see `protocol.links._meeting`."""
+    """What a daemon has heard of all sites' images; see `protocol.links.meeting`."""
 
     overlay: Name
     """A digest of the overlay's node ids."""
@@ -526,7 +526,7 @@ class Findings(msgspec.Struct, frozen=True, kw_only=True):
     masks: Annotated[tuple[_MaskMark, ...], msgspec.Meta(max_length=MAX_MASK_MARKS)] | UnsetType = (
         UNSET
     )
-    """What the sites' masks hold, in the notation of `data.images._mask_agreement`."""
+    """What the sites' masks hold, in the notation of `data.images.mask_survey`."""
     readiness: Annotated[bytes, msgspec.Meta(max_length=MAX_LISTED)] = b""
     """A counter for each node, which is odd while it is ready to train; empty until one is."""
     edition: _Code | UnsetType = UNSET

@@ -3,7 +3,8 @@
 from typer.testing import CliRunner, Result
 
 from p2pgan.cli.group import group
-from p2pgan.cli.results import sample, score
+from p2pgan.cli.sample import sample
+from p2pgan.cli.score import score
 from p2pgan.errors import P2PGanError
 
 app = group("")

@@ -10,7 +10,8 @@ import typer
 from torch import Tensor
 from typer.testing import CliRunner, Result
 
-from p2pgan.cli.results import export, sample
+from p2pgan.cli.results import export
+from p2pgan.cli.sample import sample
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
 from p2pgan.gan.exports import KINDS

@@ -12,7 +12,7 @@ import pytest
 import typer
 from PIL import Image
 
-from p2pgan.cli import results
+from p2pgan.cli import results, sample, score
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
@@ -269,7 +269,7 @@ def library(monkeypatch):
     library.quality_document.return_value = {"quality": 1}
     library.write_export.return_value = ""
     for module, names in {
-        "cli.results": ["open_run"],
+        **{f"cli.{module}": ["open_run"] for module in ("results", "sample", "score")},
         "cli.score_tables": ["print_document", "print_personal"],
         "api.audit": ["audit"],
         "api.evaluation": ["Evaluation", "quality_document"],
@@ -288,7 +288,7 @@ RUN = Path("run")
 
 def test_an_animation_gets_its_sizes_its_seed_and_its_truncation(library, tmp_path, capsys):
     sizes = {"count": 2, "interpolate": 3, "frames": 5, "seed": 7, "truncation": 0.5}
-    results.sample(RUN, out=tmp_path / "a.gif", everybody=True, checkpoint="best", **sizes)
+    sample.sample(RUN, out=tmp_path / "a.gif", everybody=True, checkpoint="best", **sizes)
     library.open_run.assert_called_once_with(RUN, None, "best")
     library.choose.assert_called_once_with(ANY, None, everybody=True)
     library.sampler_for_release.assert_called_once_with(
@@ -301,11 +301,11 @@ def test_an_animation_gets_its_sizes_its_seed_and_its_truncation(library, tmp_pa
 @pytest.mark.parametrize("option", [{"frames": 2}, {"interpolate": 2}, {"source_units": True}])
 def test_a_grid_can_hold_neither_frames_nor_source_units(tmp_path, option):
     with pytest.raises(ConfigError, match="at --out"):
-        results.sample(RUN, out=tmp_path / "a.png", **option)
+        sample.sample(RUN, out=tmp_path / "a.png", **option)
 
 
 def test_a_picture_asks_for_copies_alone(library, tmp_path):
-    results.score(RUN, picture=tmp_path / "a.png", node="1", samples=9, data="scans", json=True)
+    score.score(RUN, picture=tmp_path / "a.png", node="1", samples=9, data="scans", json=True)
     library.choose.assert_called_once_with(ANY, "1", everybody=False)
     library.Evaluation.assert_called_once_with(library.open_run(), library.choose(), 9, "scans")
     library.Evaluation().copies.assert_called_once_with(tmp_path / "a.png")
@@ -313,7 +313,7 @@ def test_a_picture_asks_for_copies_alone(library, tmp_path):
 
 
 def test_the_quality_can_be_measured_beside_the_utility(library):
-    results.score(RUN, utility=True, quality=True, samples=9, data="scans", checkpoint="best")
+    score.score(RUN, utility=True, quality=True, samples=9, data="scans", checkpoint="best")
     library.open_run.assert_called_once_with(RUN, None, "best")
     library.quality_document.assert_called_once_with(library.open_run(), 9, "scans")
     document = library.print_document.call_args.args[0]
@@ -323,7 +323,7 @@ def test_the_quality_can_be_measured_beside_the_utility(library):
 @pytest.mark.parametrize("option", [{"node": "1"}, {"everybody": True}])
 def test_plain_scores_take_no_choice_of_generators(option):
     with pytest.raises(ConfigError, match=f"at --{next(iter(option))}"):
-        results.score(RUN, **option)
+        score.score(RUN, **option)
 
 
 def test_an_export_gets_its_node_its_checkpoint_and_its_images(library, tmp_path):
@@ -356,7 +356,7 @@ def test_an_audit_fails_only_on_the_outcomes_that_are_named(
 
 
 def test_fine_tuning_starts_from_the_last_networks_with_the_given_steps(library):
-    results.personalise(RUN, iterations=3, learning_rate=0.5, data="scans", json=True)
+    score.personalise(RUN, iterations=3, learning_rate=0.5, data="scans", json=True)
     library.open_run.assert_called_once_with(RUN, None, "last")
     library.personalise.assert_called_once_with(ANY, ANY, 3, 0.5, "scans")
     library.print_personal.assert_called_once_with(library.personalise(), as_json=True)

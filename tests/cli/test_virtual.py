@@ -11,7 +11,7 @@ import typer
 from typer.testing import CliRunner, Result
 
 from p2pgan.api.progress import STOPPING_ALL, virtual_progress
-from p2pgan.cli import logs, results
+from p2pgan.cli import logs, sample, score
 from p2pgan.cli.simulate import simulate
 from p2pgan.errors import P2PGanError
 from p2pgan.sim.virtual import run as sim
@@ -84,8 +84,8 @@ def test_logs_show_what_happened(app: typer.Typer) -> None:
 def test_nodes_can_be_sampled_and_scored(app: typer.Typer, tmp_path: Path) -> None:
     run(app, *NETWORKS, "--out", "here", "--no-pictures")
     tool = typer.Typer()
-    tool.command()(results.sample)
-    tool.command()(results.score)
+    tool.command()(sample.sample)
+    tool.command()(score.score)
     sampled = ["sample", "here", "--node", "1", "--count", "4", "--out", "images.npy"]
     assert CliRunner().invoke(tool, sampled).exit_code == 0
     assert (tmp_path / "images.npy").is_file()

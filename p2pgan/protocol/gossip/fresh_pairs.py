@@ -5,7 +5,7 @@ networks once it has the other's offer too. Both wait for the transfer, so they 
 networks. A node waits only for a partner that is not ahead of it, so waits form no cycle.
 
 A partner that is ahead says so, and a node that is out of step then skips to that round. This
-module has the meetings. `_transfers.py` has the links, and `_shared_work.py` the weights.
+module has the meetings and their transfers, and `shared_work.py` has the weights.
 """
 
 import math

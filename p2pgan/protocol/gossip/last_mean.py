@@ -8,7 +8,7 @@ sum of their weights. The root thus gets the mean of all, and the same bytes tra
 A node that loses its parent begins a higher tree. Weight that it has handed on stays where it is,
 unless that neighbor is gone. A node ends when it has the mean and its neighbors have the same.
 
-`_shares.py` says how much each node counts. With the guard, a node neither joins the tree of a
+`shared_work.py` says how much each node counts. With the guard, a node neither joins the tree of a
 neighbor that is out of line nor merges its networks, and it checks the mean before it takes it.
 It still sends such a neighbor the mean.
 """

@@ -1,7 +1,7 @@
 """How much a partner's networks count in a merge, and what a paired node has done for the run.
 
-Networks count by their progress (`_shares.py`), so old ones catch up and set no partner back.
-Training that no partner merges adds none, and one neighbor's claim is not enough (`_claims.py`). A
+Networks count by their progress, so old ones catch up and set no partner back.
+Training that no partner merges adds none, and one neighbor's claim is not enough. A
 partner that the guard has named does not count at all.
 """
 

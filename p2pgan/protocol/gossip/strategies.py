@@ -380,7 +380,7 @@ class Lanes:
 
 # Asynchronous pairwise averaging (AD-PSGD, Lian et al. 2018).
 #
-# This is the algorithm `ad-psgd`. The pairs of the default exchange are in `_fresh_pairs.py`.
+# This is the algorithm `ad-psgd`. The pairs of the default exchange are in `fresh_pairs.py`.
 #
 # After a round, a node sends its networks to one neighbor, which answers at once with its own. Each
 # mixes when its current training ends, by difference: it adds half of what it received minus half
