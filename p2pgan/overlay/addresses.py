@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv6Address
 from typing import Final
 
 from p2pgan.errors import OverlayError
@@ -128,8 +128,19 @@ def address_at(host: str, at: str) -> str:
     )
 
 
+def is_ipv6(text: str) -> bool:
+    """Returns whether a text is an IPv6 address without brackets."""
+    try:
+        IPv6Address(text)
+    except ValueError:
+        return False
+    return True
+
+
 def _with_port(host: str) -> str:
-    if host.count(":") > 1 and re.fullmatch(_IPV6, host):
+    before, _, last = host.rpartition(":")
+    may_have_port = last.isdecimal() and len(last) > 3 and is_ipv6(before)  # as `::1:5550` does
+    if is_ipv6(host) and not may_have_port:
         host = f"[{host}]"
     return host if _PORT.search(host) else f"{host}:{USUAL_PORT}"
 

@@ -18,7 +18,7 @@ from zmq.utils import z85
 
 from p2pgan.daemon.network.names import is_wildcard
 from p2pgan.errors import OverlayError
-from p2pgan.overlay.addresses import address_at, is_public_key
+from p2pgan.overlay.addresses import address_at, is_ipv6, is_public_key
 from p2pgan.overlay.graph import RawNode, composed
 from p2pgan.overlay.group_file import caller_address, dials_out
 from p2pgan.text.decoding import decode
@@ -47,7 +47,9 @@ _CLOSING: Final = "`*_~:,;\"'“”‘’«» "
 _LINK: Final = re.compile(r"\[(?P<text>[^\[\] ]+)\]\(https?://[^ ()]+\)|<https?://[^ <>]+>")
 """These match what a mail or a chat puts around a line, around a word, and beside an address."""
 
-_SPLIT_ADDRESS: Final = re.compile(r" (?:[a-z0-9\[-]*[.:][a-z0-9.:\]-]* \S+|[.:]\S*|\d+)$")
+_SPLIT_ADDRESS: Final = re.compile(
+    r" (?:[a-z0-9\[-]*[.:][a-z0-9.:\]-]* \S+|[0-9a-f]{4} ::\S*|(?!::)[.:]\S*|\d+)$"
+)
 """Matches a name and a host if the name's last word is a part of an address, or the host is one."""
 
 _INVISIBLE: Final = dict.fromkeys(map(ord, "\u00ad\u200b\u200e\u200f\u2060\ufeff"))
@@ -150,7 +152,7 @@ def _site(line: str, at: str) -> RawNode:
         )
     line = _RETYPED_DIALS_OUT.sub(_DIALS_OUT, _LINK.sub(lambda link: link["text"] or "", line))
     words = _bare(line).rsplit(maxsplit=2)
-    words[1:] = [word.strip(_CLOSING) for word in words[1:]]
+    words[1:] = map(_unmarked, words[1:])
     if len(words) < 3 or not words[2].startswith(_LABEL) or f" {_LABEL}" in words[0]:
         message = f"the line does not have the form `NAME HOST:PORT {_LABEL}KEY`"
         raise OverlayError(message=message, at=at, hint=_AGAIN)
@@ -163,6 +165,12 @@ def _site(line: str, at: str) -> RawNode:
         raise OverlayError(message="the address stands before the name", at=at, hint=_AGAIN)
     address = caller_address(key) if host == _DIALS_OUT else site_address(host, at)
     return RawNode(composed(_name_in(node)), {"address": address, "public_key": key}, at)
+
+
+def _unmarked(word: str) -> str:
+    """Returns a word without the marks around it. The colons of `::1` are none."""
+    address = word.strip(_CLOSING.replace(":", ""))
+    return address if is_ipv6(address) else word.strip(_CLOSING)
 
 
 def _is_host(word: str) -> bool:

@@ -42,6 +42,19 @@ def test_a_host_may_have_numbers(tmp_path, host):
     assert read_retyped(tmp_path, f"south {host}") == [("south", f"{host}:5550")]
 
 
+@pytest.mark.parametrize("name", ["south", "Site 2"])
+@pytest.mark.parametrize("marks", ["{}", "`{}`", "{},"])
+@pytest.mark.parametrize("host", ["::1", "fd00::3", "fd00::", "::ffff:10.0.0.3", "fd00::5550"])
+def test_an_ipv6_address_needs_no_brackets(tmp_path, name, marks, host):
+    assert read_retyped(tmp_path, f"{name} {marks.format(host)}") == [(name, f"[{host}]:5550")]
+
+
+@pytest.mark.parametrize("place", ["fd00::3:5550", "fd00 ::3", "fd00: :3", "fd00:: 3"])
+def test_an_ipv6_address_with_two_readings_is_refused(tmp_path, place):
+    with pytest.raises(OverlayError, match="line 1"):
+        read_retyped(tmp_path, f"south {place}")
+
+
 @pytest.mark.parametrize("place", ["10.0.0.3:5550", "lab.org:5550", "(dials-out)"])
 def test_an_address_before_the_name_is_refused(tmp_path, place):
     with pytest.raises(OverlayError, match="before the name"):
