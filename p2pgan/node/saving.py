@@ -17,7 +17,7 @@ from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import Reached, inherit_privacy, unwatched, write_atomic
 from p2pgan.gan import privacy
-from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
+from p2pgan.gan.checkpoint import Checkpoint, Memory, about_of, encode, load
 from p2pgan.gan.model import Model
 from p2pgan.gan.stretching import stretched
 from p2pgan.mixing.own_calls import OwnState
@@ -26,7 +26,8 @@ from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.guarantee import LEDGER, read_ledger, stored
 from p2pgan.plan.plan import RunPlan
 from p2pgan.plan.promise import recorded_in
-from p2pgan.record.schema import SamplesSaved
+from p2pgan.record.schema import RunOutcome, SamplesSaved
+from p2pgan.results.finished import is_result
 from p2pgan.seeds import go_to, position
 
 # -- resuming --------------------------------------------------------------------------------------
@@ -373,10 +374,27 @@ class NodePlace:
         """Writes a checkpoint and returns its path.
 
         Raises:
-            CheckpointError: if the write fails; an existing file is left intact.
+            CheckpointError: if the write fails, unless the file already holds these networks as
+                the run's result. An existing file is left intact.
         """
-        self.write(self.checkpoint, encode(checkpoint, model))
+        try:
+            self.write(self.checkpoint, encode(checkpoint, model))
+        except CheckpointError:
+            if not self._has_ended_with(checkpoint):
+                raise
         return self.checkpoint
+
+    def _has_ended_with(self, checkpoint: Checkpoint) -> bool:
+        """Returns whether the node has resumed from a result, and has not changed it since."""
+        header = about_of(self.checkpoint)
+        if not (self.resumption and header and header.outcome):
+            return False
+        before = self.resumption.checkpoint
+        return (
+            is_result(msgspec.convert(header.outcome, RunOutcome))
+            and before.iterations == checkpoint.iterations
+            and before.generator.equal(checkpoint.generator)
+        )
 
     def save_samples(self, plan: RunPlan, vector_P: Tensor, iterations: int) -> SamplesSaved | None:
         return save_samples(plan, self.node, vector_P, self.checkpoint.parent, iterations)

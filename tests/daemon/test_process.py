@@ -1,5 +1,6 @@
 """One daemon, from a plan to an exit status."""
 
+import contextlib
 import dataclasses
 import json
 import os
@@ -187,6 +188,22 @@ def test_a_full_disk_ends_a_run_only_at_its_end(
     assert kinds.count("checkpoint_failed") == min(failures, 5)
     assert kinds.count("checkpoint_saved") == {1: 2, 3: 1, 6: 0}[failures]
     assert kinds.count("round_finished") == 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("more", [0, 2])
+def test_a_full_disk_fails_a_finished_node_only_if_it_trains_again(tmp_path, monkeypatch, more):
+    def full(*_, **__):
+        raise CheckpointError(expected="room", got="none", at="disk")
+
+    daemon = msgspec.structs.replace(CONFIG.daemon, drain_s=0.0)
+    experiment = experiment_of(tmp_path, iterations=4, daemon=daemon)
+    process.run_node(plan_of(experiment, tmp_path), lambda line: None, experiment)
+    monkeypatch.setattr("p2pgan.node.saving.write_atomic", full)
+    experiment = experiment_of(tmp_path, iterations=4 + more, daemon=daemon)
+    again = dataclasses.replace(plan_of(experiment, tmp_path), resume=True)
+    with pytest.raises(CheckpointError) if more else contextlib.nullcontext():
+        assert process.run_node(again, lambda line: None, experiment) == SUCCEEDED
 
 
 def test_an_address_in_use_leaves_no_log(tmp_path: Path) -> None:
