@@ -114,7 +114,7 @@ def newcomer(charter: Charter, node: str | None) -> Newcomer:
     """
     name = node or any_name()
     at = "the overlay of the run"
-    base = Overlay("base", assemble(nodelink.parse(charter.overlay.encode(), at), at))
+    base = Overlay("base", assemble(nodelink.parse(charter.overlay, at), at))
     known = {row.node: row for row in charter.members}
     ours = known.get(name)
     if ours is not None and ours.state == "alive" and ours.boot:

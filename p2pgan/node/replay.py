@@ -312,7 +312,7 @@ def _known_members(header: TapeHeader) -> KnownMembers | None:
 
 def _overlay(text: str) -> Overlay:
     at = "the overlay of the tape"
-    parts = nodelink.parse(text.encode(), at)
+    parts = nodelink.parse(text, at)
     return Overlay(str(parts.attributes.get("name", "overlay")), assemble(parts, at))
 
 

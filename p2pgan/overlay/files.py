@@ -27,7 +27,7 @@ class Format:
 
     suffixes: tuple[str, ...]
     render: Callable[[Overlay], bytes]
-    parse: Callable[[bytes, str], RawGraph] | None
+    parse: Callable[[str, str], RawGraph] | None
 
 
 FORMATS: Mapping[str, Format] = {
@@ -40,7 +40,7 @@ FORMATS: Mapping[str, Format] = {
 }
 """All formats, by the name that `--format` takes."""
 
-_ONLY_READ: Mapping[str, Callable[[bytes, str], RawGraph]] = {
+_ONLY_READ: Mapping[str, Callable[[str, str], RawGraph]] = {
     **dict.fromkeys((".csv", ".tsv", ".ncol", ".mtx"), edgelist.parse),
     **dict.fromkeys((".graphmlz", ".xml"), markup.parse_graphml),
     ".adjlist": edgelist.parse_adjacency,
@@ -72,18 +72,16 @@ def read(path: str | os.PathLike[str], *, undirected: bool = False) -> Overlay:
     path = Path(path)
     plain = path.with_suffix("") if path.suffix.lower() == ".gz" else path
     parse = _parser(plain.suffix.lower(), str(path))
-    data = _bytes(path)
-    head = decode(data, str(path), OverlayError).lstrip()[:4096]
-    parse = next(
-        (one for start, one in _BEGINNINGS.items() if re.match(start, head, re.DOTALL)), parse
-    )
-    parts = parse(data, str(path))
+    text = decode(_bytes(path), str(path), OverlayError)
+    head = text.lstrip()[:4096]
+    found = (one for start, one in _BEGINNINGS.items() if re.match(start, head, re.DOTALL))
+    parts = next(found, parse)(text, str(path))
     if undirected:
         parts = replace(parts, directed=False)
     return _overlay(parts if _is_of_run(path) else _normalised(parts), plain.stem, str(path))
 
 
-def _parser(suffix: str, at: str) -> Callable[[bytes, str], RawGraph]:
+def _parser(suffix: str, at: str) -> Callable[[str, str], RawGraph]:
     if suffix in (".xlsx", ".xls", ".ods", ".numbers"):
         hint = "save the sheet as CSV"
         raise OverlayError(message="cannot read a spreadsheet workbook", at=at, hint=hint)

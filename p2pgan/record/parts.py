@@ -9,6 +9,7 @@ import bz2
 import codecs
 import gzip
 import io
+import json
 import lzma
 import os
 import re
@@ -20,7 +21,6 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from p2pgan.text.decoding import unicode_encoding
 from p2pgan.text.notes import note
 
 SUFFIXES: Final = (".gz", ".bz2", ".xz", ".zip")
@@ -71,8 +71,13 @@ def is_plain(head: bytes) -> bool:
     Only such a log can be read and appended to directly. Bare carriage returns as line ends do not
     qualify.
     """
-    is_utf8 = unicode_encoding(head) == "utf-8"
+    is_utf8 = _encoding(head).startswith("utf-8")
     return is_utf8 and not head.startswith(tuple(_OPENERS)) and b"}\r{" not in head
+
+
+def _encoding(head: bytes) -> str:
+    """Returns the encoding of JSON. A power cut may have left zeros at the start of a log."""
+    return json.detect_encoding(head[:4].replace(bytes(4), b""))
 
 
 def blocks_of(path: Path, size: int) -> Iterator[bytes]:
@@ -96,7 +101,7 @@ def blocks_of(path: Path, size: int) -> Iterator[bytes]:
             yield from iter(lambda: file.read1(size), b"")
         else:
             # Decode block by block, so that a truncated file loses only its last line.
-            decoder = codecs.getincrementaldecoder(unicode_encoding(head))()
+            decoder = codecs.getincrementaldecoder(_encoding(head))()
             text = io.IncrementalNewlineDecoder(decoder, translate=True)
             while block := file.read1(size):
                 yield text.decode(block).encode()

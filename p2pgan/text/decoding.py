@@ -1,29 +1,10 @@
 """Decodes text files as editors, shells and spreadsheets save them."""
 
-import codecs
 import re
 from typing import Final
 
 from p2pgan.errors import P2PGanError
 from p2pgan.text.notes import note
-
-_MARKS: Final = {
-    codecs.BOM_UTF32_LE: "utf-32-le",  # must precede UTF-16's mark, its prefix
-    codecs.BOM_UTF32_BE: "utf-32-be",
-    codecs.BOM_UTF16_LE: "utf-16-le",
-    codecs.BOM_UTF16_BE: "utf-16-be",
-}
-_ZEROS: Final = {"x000": "utf-32-le", "000x": "utf-32-be", "x0x0": "utf-16-le", "0x0x": "utf-16-be"}
-"""Maps the pattern of zeros in the first four bytes to the encoding, for Latin text without a
-byte-order mark."""
-
-_NO_TEXT: Final = {
-    b"PK\x03\x04": "a workbook, a document or a zip archive",
-    b"\xd0\xcf\x11\xe0": "an Office workbook or document",
-    b"\x1f\x8b": "a gzip-compressed file",
-    b"{\\rtf": "rich text (RTF)",
-    b"%PDF-": "a PDF",
-}
 
 _ENCODINGS: Final = ["utf_8", "utf_16", "utf_32", "cp1252"]
 """UTF-16 and UTF-32 need their byte-order mark. A few names are too little to tell more apart."""
@@ -41,10 +22,6 @@ def decode(data: bytes, at: str, error: type[P2PGanError]) -> str:
     """
     from charset_normalizer import from_bytes
 
-    for magic, kind in _NO_TEXT.items():
-        if data.startswith(magic):
-            hint = "unpack it, or save it as plain text or CSV"
-            raise error(expected="plain text", got=kind, at=at, hint=hint)
     # With so small a sample, the first encoding that fits all bytes wins. A larger one would judge
     # the text by its looks, and take UTF-8 with arrows or units for Windows-1252.
     found = from_bytes(
@@ -58,9 +35,9 @@ def decode(data: bytes, at: str, error: type[P2PGanError]) -> str:
     if found is None or "\0" in str(found):
         raise error(
             expected="text in UTF-8, Windows-1252, or UTF-16 with a byte-order mark",
-            got="another encoding, or binary data",
+            got="another encoding, or a binary file such as a workbook or an archive",
             at=at,
-            hint="save the file as UTF-8",
+            hint="save it as plain text or CSV, in UTF-8",
         )
     # Python's `csv` writes two carriage returns on Windows if the file was opened in text mode.
     text = re.sub(r"\r{1,2}\n|\r", "\n", str(found))
@@ -68,14 +45,6 @@ def decode(data: bytes, at: str, error: type[P2PGanError]) -> str:
         note(f"the file is not UTF-8 and was read as Windows-1252, which gives `{word[0]}`", at)
     # Concatenated files have one mark each, and the Windows `copy` command appends Ctrl-Z.
     return text.lstrip("\ufeff").replace("\n\ufeff", "\n").removesuffix("\x1a")
-
-
-def unicode_encoding(head: bytes) -> str:
-    """Guesses UTF-8, UTF-16 or UTF-32 from a file's first four bytes, and returns
-    the codec name."""
-    zeros = "".join("x" if byte else "0" for byte in head[:4])
-    marked = (name for mark, name in _MARKS.items() if head.startswith(mark))
-    return next(marked, _ZEROS.get(zeros, "utf-8"))
 
 
 def syntax_hint(line: str) -> str:

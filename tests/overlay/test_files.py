@@ -15,6 +15,7 @@ from p2pgan.errors import OverlayError
 from p2pgan.overlay import files
 from p2pgan.overlay.files import FORMATS, from_node_link, read, ready, render, to_node_link, write
 from p2pgan.overlay.graph import Overlay, assemble
+from p2pgan.text.decoding import decode
 
 NAMES = st.from_regex(r"[a-z][a-z_]{2,9}", fullmatch=True).filter(
     # What one of the formats keeps for itself; tests of that format cover it.
@@ -73,7 +74,7 @@ def test_every_format_gives_back_what_it_was_given(overlay: Overlay) -> None:
     """One test for all formats: drawing an overlay costs more than its round trips."""
     for name, form in FORMATS.items():
         if form.parse:
-            graph = assemble(form.parse(render(overlay, name), "file"), "file")
+            graph = assemble(form.parse(render(overlay, name).decode(), "file"), "file")
             assert said(Overlay(graph.graph["name"], graph)) == said(overlay), name
     assert said(from_node_link(json.loads(json.dumps(to_node_link(overlay))))) == said(overlay)
 
@@ -96,7 +97,7 @@ def test_a_damaged_file_is_read_or_refused(format: str, data: st.DataObject) -> 
     end = data.draw(st.integers(start, min(len(whole), start + 12)))
     damaged = whole[:start] + data.draw(st.binary(max_size=6)) + whole[end:]
     with contextlib.suppress(OverlayError):
-        assemble(parse(damaged, "file"), "file")
+        assemble(parse(decode(damaged, "file", OverlayError), "file"), "file")
 
 
 JSON = st.recursive(

@@ -28,8 +28,7 @@ def test_windows_1252_is_read_with_a_note(caplog, tmp_path):
 @pytest.mark.parametrize(
     ("data", "cause"),
     [
-        (b"PK\x03\x04", "workbook"),
-        (b"{\\rtf1", "RTF"),
+        (b"PK\x03\x04\x14\0", "workbook"),
         ("a b".encode("utf-16-le"), "byte-order mark"),
         ("Київ Ѓ".encode("cp1251"), "another encoding"),
     ],

@@ -21,7 +21,6 @@ from typing import Any, Final
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import NUMERIC, Attributes, Overlay, RawEdge, RawGraph, RawNode, composed
 from p2pgan.overlay.properties import property_of, with_bytes
-from p2pgan.text.decoding import decode
 from p2pgan.text.numbers import GROUPED, Notation, ambiguous, readings
 from p2pgan.text.table import Row, Table, column_name, is_comment, table_of
 
@@ -451,7 +450,7 @@ def render(overlay: Overlay) -> bytes:
     return ("\n".join(lines) + "\n").encode()
 
 
-def parse(data: bytes, at: str) -> RawGraph:
+def parse(text: str, at: str) -> RawGraph:
     """Parses an edge list, adjacency list or matrix. Nodes are ordered by first appearance.
 
     Raises:
@@ -459,7 +458,7 @@ def parse(data: bytes, at: str) -> RawGraph:
     """
     extras = _Found(at)
     # `splitlines` would also split at characters that may occur in an attribute.
-    lines = decode(data, at, OverlayError).split("\n")
+    lines = text.split("\n")
     table = table_of([extras.take(line, n) for n, line in enumerate(lines, 1)], at, OverlayError)
     comments = "\n".join(extras.comments).lower()
     if re.search(r"(?m)^\W*adjacency list\W*$", comments) or is_list(table):
@@ -471,14 +470,9 @@ def parse(data: bytes, at: str) -> RawGraph:
     return RawGraph(extras.graph, nodes, [*extras.edges, *rest.edges], rest.directed)
 
 
-def parse_adjacency(data: bytes, at: str) -> RawGraph:
-    """Parses a file that is known to be an adjacency list.
-
-    Raises:
-        OverlayError: if the file is not text.
-    """
-    lines = decode(data, at, OverlayError).split("\n")
-    return list_parts(table_of(lines, at, OverlayError))
+def parse_adjacency(text: str, at: str) -> RawGraph:
+    """Parses a file that is known to be an adjacency list."""
+    return list_parts(table_of(text.split("\n"), at, OverlayError))
 
 
 def _literal(attributes: dict[str, Any]) -> str:

@@ -21,7 +21,7 @@ import networkx as nx
 
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Overlay, RawGraph, RawNode, json_text, take_apart
-from p2pgan.text.decoding import decode, syntax_hint
+from p2pgan.text.decoding import syntax_hint
 from p2pgan.text.escaping import printable
 
 _OF_EDITORS: Final = re.compile(r'yworks\.com|"SUID"|"Edge Label"|(?i:<creator>gephi)')
@@ -44,22 +44,21 @@ _GEXF_OWN: Final = ("start", "end", "pid", "parents", "slices", "type", "key", "
 """Attribute names reserved by GEXF or by networkx's writer."""
 
 
-def parse_graphml(data: bytes, at: str) -> RawGraph:
+def parse_graphml(text: str, at: str) -> RawGraph:
     """Parses the first graph of a GraphML document.
 
     Raises:
         OverlayError: if the document is not GraphML or cannot be read as a graph.
     """
-    return _from_xml(decode(data, at, OverlayError), nx.read_graphml, "GraphML", at)
+    return _from_xml(text, nx.read_graphml, "GraphML", at)
 
 
-def parse_gexf(data: bytes, at: str) -> RawGraph:
+def parse_gexf(text: str, at: str) -> RawGraph:
     """Parses a GEXF document. Nodes are identified by their ids, not their labels.
 
     Raises:
         OverlayError: if the document is not GEXF or cannot be read as a graph.
     """
-    text = decode(data, at, OverlayError)
     # Every version is read as 1.2, which all supported versions of networkx know.
     text = re.sub(r'(?<=xmlns=")[^"]*gexf[^"]*', "http://www.gexf.net/1.2draft", text, count=1)
     return _from_xml(text, _read_gexf, "GEXF", at)
@@ -78,13 +77,12 @@ def _read_gexf(file: io.BytesIO) -> nx.Graph:
     return graph
 
 
-def parse_gml(data: bytes, at: str) -> RawGraph:
+def parse_gml(text: str, at: str) -> RawGraph:
     """Parses a GML document. Nodes are identified by their ids, since labels may repeat.
 
     Raises:
         OverlayError: if the document cannot be read as a graph.
     """
-    text = decode(data, at, OverlayError)
     if not re.search(r"(?m)^\s*multigraph\s", text):  # most programs never declare parallel edges
         text = re.sub(r"\bgraph\s*\[", r"\g<0> multigraph 1 ", text, count=1)
     with _reading("GML", at):

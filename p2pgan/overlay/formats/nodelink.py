@@ -15,7 +15,7 @@ import networkx as nx
 
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph, RawNode, json_text
-from p2pgan.text.decoding import decode, syntax_hint
+from p2pgan.text.decoding import syntax_hint
 
 _ENDS = ("source", "target")
 
@@ -83,13 +83,12 @@ def _json(value: object) -> str:
     return json.dumps(value, ensure_ascii=False, allow_nan=False)
 
 
-def parse(data: bytes, at: str) -> RawGraph:
+def parse(text: str, at: str) -> RawGraph:
     """Parses a file of node-link or Cytoscape JSON into an unvalidated graph.
 
     Raises:
         OverlayError: if the file is not JSON, a key is missing, or a value has the wrong type.
     """
-    text = decode(data, at, OverlayError)
     try:
         tables = json.loads(text, object_pairs_hook=_object)
     except json.JSONDecodeError as error:

@@ -8,11 +8,12 @@ import pytest
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.formats.edgelist import parse, render
 from p2pgan.overlay.graph import Overlay, assemble
+from p2pgan.text.decoding import decode
 
 
 def read(text: str | bytes) -> nx.Graph:
     data = text.encode() if isinstance(text, str) else text
-    return assemble(parse(data, "x.edges"), "x.edges")
+    return assemble(parse(decode(data, "x.edges", OverlayError), "x.edges"), "x.edges")
 
 
 def refused(text: str | bytes) -> OverlayError:

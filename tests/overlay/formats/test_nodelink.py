@@ -94,15 +94,14 @@ def test_errors_name_the_place(tables: Any, place: str, expected: str) -> None:
 @pytest.mark.parametrize(
     ("data", "place", "got"),
     [
-        (b'{"nodes": [', "x.json: line 1, column 12", "Expecting value"),
-        (b"", "x.json: line 1, column 1", "Expecting value"),
-        (b'{"nodes":\n [}', "x.json: line 2, column 3", "Expecting value"),
-        (b'{"a": "\x81"}', "x.json", "another encoding"),
-        (b"[" * 200_000, "x.json", "nested too deeply"),
-        (b'{"nodes": [' + b"9" * 5000 + b"]}", "x.json", "digits"),
+        ('{"nodes": [', "x.json: line 1, column 12", "Expecting value"),
+        ("", "x.json: line 1, column 1", "Expecting value"),
+        ('{"nodes":\n [}', "x.json: line 2, column 3", "Expecting value"),
+        ("[" * 200_000, "x.json", "nested too deeply"),
+        ('{"nodes": [' + "9" * 5000 + "]}", "x.json", "digits"),
     ],
 )
-def test_what_is_no_json_names_the_line(data: bytes, place: str, got: str) -> None:
+def test_what_is_no_json_names_the_line(data: str, place: str, got: str) -> None:
     with pytest.raises(OverlayError) as caught:
         parse(data, "x.json")
     assert caught.value.at == place
@@ -110,7 +109,7 @@ def test_what_is_no_json_names_the_line(data: bytes, place: str, got: str) -> No
 
 
 def test_infinity_is_refused_where_it_stands() -> None:
-    data = b'{"nodes": [{"id": "a"}, {"id": "b", "x": Infinity}], "edges": []}'
+    data = '{"nodes": [{"id": "a"}, {"id": "b", "x": Infinity}], "edges": []}'
     with pytest.raises(OverlayError, match=r"`x` = `inf`.*x.json: \$.nodes\[1\]"):
         assemble(parse(data, "x.json"), "x.json")
 
@@ -142,4 +141,4 @@ def test_a_key_that_comes_twice_loses_nothing_silently(edges_in):
 
 def test_a_comma_after_the_last_item_gets_its_own_hint() -> None:
     with pytest.raises(OverlayError, match="remove the comma"):
-        parse(b'{"nodes": [{"id": "a"},]}', "x.json")
+        parse('{"nodes": [{"id": "a"},]}', "x.json")

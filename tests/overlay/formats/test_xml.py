@@ -8,10 +8,11 @@ import pytest
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.formats.markup import parse_gexf, parse_graphml, render_gexf, render_graphml
 from p2pgan.overlay.graph import Overlay, RawGraph, assemble
+from p2pgan.text.decoding import decode
 
 GRAPHML = 'xmlns="http://graphml.graphdrawing.org/xmlns"'
 GEXF = 'xmlns="http://www.gexf.net/1.2draft" version="1.2"'
-Parse = Callable[[bytes, str], RawGraph]
+Parse = Callable[[str, str], RawGraph]
 both = pytest.mark.parametrize(
     ("parse", "render"), [(parse_graphml, render_graphml), (parse_gexf, render_gexf)]
 )
@@ -29,7 +30,8 @@ def gexf(nodes: str, edges: str = "", attributes: str = "", kind: str = "undirec
 
 
 def read(parse: Parse, text: str | bytes) -> nx.Graph:
-    return assemble(parse(text.encode() if isinstance(text, str) else text, "x.xml"), "x.xml")
+    text = text if isinstance(text, str) else decode(text, "x.xml", OverlayError)
+    return assemble(parse(text, "x.xml"), "x.xml")
 
 
 def refused(parse: Parse, text: str | bytes) -> OverlayError:
