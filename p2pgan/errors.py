@@ -14,7 +14,9 @@
     └── CheckFailed           an invariant was violated in virtual time or a replay
 
 Each message is one line that says what happened, where, and what to do. The command line prints it
-and exits with status 1. `assert` is reserved for bugs in p2pgan.
+as it is, and exits with status 1. It names settings by their options, which every command that
+takes settings accepts. In Python, a note beneath it names the arguments. `assert` is reserved for
+bugs in p2pgan.
 """
 
 import difflib
@@ -25,6 +27,20 @@ from functools import partial
 from typing import Final, Self
 
 from p2pgan.text.escaping import printable
+
+_AS_NAMED: Final = (
+    *("algorithm", "nodes", "overlay", "allow_disconnected", "dataset", "masks", "partition"),
+    *("model", "iterations", "minutes", "exchange_every", "exchange_epochs", "batch_size"),
+    *("final", "seed", "device", "keys"),
+)
+OPTION_KEYS: Final = {f"--{key.replace('_', '-')}": key for key in _AS_NAMED} | {
+    "--from": "start_from",
+    "--labels": "site.labels",
+    "-i": "iterations",
+}
+"""The options of a run, each with the key of its setting."""
+
+_OPTION: Final = re.compile(r"(?<![^\s`(])(?:--set '?([a-z_.]+)=|(--?[a-z-]+))")
 
 
 class P2PGanError(Exception):
@@ -58,6 +74,15 @@ class P2PGanError(Exception):
     def fields(self) -> dict[str, str]:
         """The keyword arguments with which an equal error can be constructed."""
         return {name: getattr(self, name) for name in ("expected", "got", "at", "hint", "message")}
+
+    @property
+    def settings(self) -> dict[str, str]:
+        """The keys of the settings that it names, by the words for them on the command line."""
+        return {
+            f"--set {key}" if key else option: key or OPTION_KEYS[option]
+            for key, option in _OPTION.findall(str(self))
+            if key or option in OPTION_KEYS
+        }
 
     def changed(self, **fields: str) -> Self:
         """Returns a copy of this error with the given fields, such as `at` or `hint`, replaced."""

@@ -124,7 +124,7 @@ def _write_atomic(
             message=f"cannot write {len(data)} bytes: {refusal.strerror or refusal}",
             got=refusal.strerror or str(refusal),
             at=str(path),
-            hint="check free space and permissions, or choose another path with `--out`",
+            hint="check free space and permissions, or choose another path",
         ) from None
 
 
@@ -166,7 +166,7 @@ def made_whole(
             message=f"cannot write this file or folder: {refusal.strerror or refusal}",
             got=refusal.strerror or str(refusal),
             at=str(path),
-            hint="check free space and permissions, or choose another path with `--out`",
+            hint="check free space and permissions, or choose another path",
         ) from None
     finally:
         if part.is_dir():

@@ -23,7 +23,6 @@ from p2pgan.gan.scoring import hub
 from p2pgan.mixing.algorithms import OWN_ALGORITHMS
 from p2pgan.mixing.robust import OWN_RULES
 from p2pgan.plan.own_code import loading
-from p2pgan.text.advice import REWORDING
 from tests.ports import RESERVED
 
 TABLES = (
@@ -58,7 +57,6 @@ SETTINGS = (
     (torch.get_num_threads, torch.set_num_threads),
     (torch.get_default_dtype, torch.set_default_dtype),
     (torch.is_grad_enabled, torch.set_grad_enabled),
-    (REWORDING.get, REWORDING.set),
 )
 """How to read and how to write each setting of the process."""
 

@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 
 import numpy as np
 
-from p2pgan.api.planning import new_config
+from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay.schedules import LEFT
@@ -34,7 +34,9 @@ def compared(name: str, seed: int, folder: Path) -> dict[str, tuple[float, float
     rounds = math.ceil(1.4 * predicted["mixing_rounds"])
     options = {"overlay": name, "seed": seed, "iterations": 20 * rounds, "exchange_every": 20}
     sources = Sources(options, None, ["exchange.draw=pairs", "virtual.train=none"])
-    run = simulate(new_config(sources.config(), sources, "virtual", print), folder, folder / name)
+    run = simulate(
+        choose_settings(Request.of(sources, "virtual"), print).config, folder, folder / name
+    )
     simulated = _measured(run.directory.events, overlay.nodes, rounds)
     return {figure: (predicted[figure], value) for figure, value in simulated.items()}
 

@@ -203,7 +203,7 @@ def commands_page() -> str:
     found = dict(commands(typer.main.get_command(app)))
     of_runs = [p for p in found["p2pgan up"].params if p.name in (*RUN_OPTIONS, "config", "set")]
     run_lines = [_line(parameter) for parameter in of_runs]
-    shared = _shared([p for c in found.values() for p in c.params if _line(p) not in run_lines])
+    shared = _shared([p for c in found.values() for p in _shown(c) if _line(p) not in run_lines])
     lines = [COMMANDS_HEAD, "## Run options\n"]
     options = ", ".join(_name(p) for p in of_runs if p.name in RUN_OPTIONS)
     lines += [
@@ -215,7 +215,7 @@ def commands_page() -> str:
         *shared,
     ]
     for name, command in found.items():
-        own_lines = {_line(parameter): parameter for parameter in command.params}
+        own_lines = {_line(parameter): parameter for parameter in _shown(command)}
         takes = []
         if run_lines[-1] in own_lines:
             takes = [_name(p) for p in of_runs if own_lines.pop(_line(p), None) is not None]
@@ -239,6 +239,10 @@ def commands(command: Any, name: str = "p2pgan") -> Iterator[tuple[str, Any]]:
     else:
         for word, below in command.commands.items():
             yield from commands(below, f"{name} {word}")
+
+
+def _shown(command: Any) -> list[Any]:
+    return [one for one in command.params if not getattr(one, "hidden", False)]
 
 
 def _shared(parameters: list[Any]) -> list[str]:
@@ -330,9 +334,8 @@ DEFAULTS_HEAD = """\
 # Defaults
 
 A new run takes these tuned values for the keys that you leave unset, and stores them in `run.toml`.
-**To see what your run gets, pass its options to `p2pgan config`.** It does not time the run, so
-it shows the batch of a long run even where [a time limit](../methods/generator.md#the-batch) will
-lead to the small one.
+**To see what your run gets, pass its options to `p2pgan config`.** It plans the run as the command
+would, and so also measures the speed if there is [a time limit](../methods/generator.md#the-batch).
 
 A run on your own images usually gets [the `joint-` model](../methods/generator.md) and
 [gossip in pairs](../methods/gossip.md), and ends with the mean of all sites' networks. The rows

@@ -1,9 +1,11 @@
 """Converts the arguments of Python calls to the names and plain values of a configuration."""
 
+import functools
 import inspect
 import os
-from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple, TypeVar
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, NamedTuple, TypeVar, cast
 
 import numpy as np
 
@@ -16,7 +18,7 @@ from p2pgan.api.streams import is_streamed, streamed
 from p2pgan.config.image_form import sample_size
 from p2pgan.config.run import RunConfig
 from p2pgan.data.memory import MemoryImages
-from p2pgan.errors import ConfigError, DataError, OverlayError
+from p2pgan.errors import ConfigError, DataError, OverlayError, P2PGanError
 from p2pgan.gan.models import is_single, model, task_of
 from p2pgan.overlay import files
 from p2pgan.overlay.resolve import keep, overlay_of_graph
@@ -28,18 +30,41 @@ Function = TypeVar("Function", bound=Callable[..., object])
 
 
 def with_settings(function: Function) -> Function:
-    """Decorates a function so that its signature lists every setting as a keyword argument.
+    """Decorates a function that takes every setting as a keyword argument.
 
-    Notebooks can then complete the names, which they cannot do from `**settings: Unpack[...]`.
+    Its signature lists them, so that notebooks can complete the names, which they cannot do from
+    `**settings: Unpack[...]`. Its errors get a note with the arguments for the options they name.
     """
+
+    @functools.wraps(function)
+    def called(*arguments: Any, **keywords: Any) -> Any:
+        with arguments_noted():
+            return function(*arguments, **keywords)
+
     signature = inspect.signature(function)
     *named, _ = signature.parameters.values()
     more = [
         inspect.Parameter(key, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=kind)
         for key, kind in Settings.__annotations__.items()
     ]
-    vars(function)["__signature__"] = signature.replace(parameters=[*named, *more])
-    return function
+    vars(called)["__signature__"] = signature.replace(parameters=[*named, *more])
+    return cast("Function", called)
+
+
+@contextmanager
+def arguments_noted() -> Iterator[None]:
+    """Adds a note to an error that names options, with the arguments that stand for them."""
+    try:
+        yield
+    except P2PGanError as error:
+        if named := [f"`{words}` is `{_argument(key)}`" for words, key in error.settings.items()]:
+            error.add_note(f"In Python, {', and '.join(named)}.")
+        raise
+
+
+def _argument(key: str) -> str:
+    table, _, name = key.rpartition(".")
+    return f'{table}={{"{name}": ...}}' if table else f"{name}=..."
 
 
 class Arguments(NamedTuple):

@@ -8,13 +8,11 @@ from itertools import product
 from statistics import fmean
 from typing import Final, NamedTuple
 
-from p2pgan.api.paths import data_dir
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.data.types import Say
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.promise import notice
 from p2pgan.plan.reading import has_own
 from p2pgan.plan.scoring_time import CLOSING_SCORINGS, sample_s
@@ -22,7 +20,6 @@ from p2pgan.plan.traffic_formulas import communication
 from p2pgan.record.verdict import too_short
 from p2pgan.results.gaps import shortness
 from p2pgan.results.mask_check import route_lines
-from p2pgan.text.escaping import printable
 from p2pgan.text.wording import bytes_text, count_text, left_text
 
 _TRIAL_S: Final = 0.4
@@ -71,8 +68,9 @@ class Forecast(NamedTuple):
         """Returns the iterations that take so long."""
         return seconds / self.iteration_s
 
-    def lines_in(self, minutes: float, done: int = 0, spent_s: float = 0.0) -> list[str]:
-        """Returns the `lines` of a run in lockstep whose start took `spent_s` of its `minutes`."""
+    def lines_in(self, minutes: float, done: int = 0, start_s: float | None = None) -> list[str]:
+        """Returns the `lines` of a run in lockstep whose `minutes` began at `start_s`, or now."""
+        spent_s = 0.0 if start_s is None else time.monotonic() - start_s
         plan, limit_s = self.experiment, 60 * minutes
         closing_s = CLOSING_SCORINGS * sample_s(plan) * plan.config.score.samples
         left_s = limit_s - spent_s - min(closing_s, limit_s / 2)
@@ -177,49 +175,36 @@ def is_instant(config: RunConfig) -> bool:
     return model_kind(config.model).is_fitted
 
 
-def survey_run(config: RunConfig, say: Say) -> Forecast:
-    """Reads the images of all nodes, reports their counts, and measures the training speed.
-
-    Raises:
-        P2PGanError: if the run cannot be prepared.
-    """
-    experiment = prepare_all(config, data_dir(), say)
+def tell_counts(plan: Experiment, say: Say) -> None:
+    """Tells the numbers of images in a data set that is split among the nodes."""
     # Each site has already reported its own counts, and a task's stream is not read in advance.
-    if not has_own(config) and not experiment.streams:
-        data, names = experiment.dataset, experiment.own_classes or experiment.dataset.class_names
-        counts = Counter([*data.labels.tolist(), *data.test_labels.tolist()])
-        listed = [f"`{name}` {counts[place]:,}" for place, name in enumerate(names)]
-        if len(listed) > _LISTED_CLASSES:
-            listed[_LISTED_CLASSES:] = [f"{len(listed) - _LISTED_CLASSES:,} more classes"]
-        say(
-            f"{len(data.images):,} images to train on and {len(data.test_images):,} for tests"
-            + (f": {', '.join(listed)}" if listed else "")
-        )
-    return Forecast.of(experiment)
+    if has_own(plan.config) or plan.streams:
+        return
+    data, names = plan.dataset, plan.own_classes or plan.dataset.class_names
+    counts = Counter([*data.labels.tolist(), *data.test_labels.tolist()])
+    listed = [f"`{name}` {counts[place]:,}" for place, name in enumerate(names)]
+    if len(listed) > _LISTED_CLASSES:
+        listed[_LISTED_CLASSES:] = [f"{len(listed) - _LISTED_CLASSES:,} more classes"]
+    say(
+        f"{len(data.images):,} images to train on and {len(data.test_images):,} for tests"
+        + (f": {', '.join(listed)}" if listed else "")
+    )
 
 
-def brief(config: RunConfig, say: Say, *, is_virtual: bool = False) -> RunConfig | Experiment:
-    """Tells the user, through `say`, a new run's image counts, model, expected time and traffic.
+def brief(plan: Experiment, say: Say, *, is_virtual: bool = False) -> None:
+    """Tells a new run's model, and its expected time and traffic.
 
-    It returns the run to start, which is prepared if that was needed.
-    On a built-in data set, it shows only the privacy guarantee of a mixture model, if one is used.
+    On a built-in data set, it tells only the privacy guarantee of a mixture model, if one is used.
     """
-    if config.virtual.train == "networks" and not is_built_in(config):
-        forecast = survey_run(config, lambda line: say(printable(line)))
-        experiment = forecast.experiment
-        if is_virtual and config.minutes:
-            fitting = experiment.limit_s / config.virtual.iteration_s
-            lines = forecast.lines(math.ceil(fitting))
-            if forecast.starts_untrained:
-                lines += too_short(config.minutes, fitting, is_virtual=True)
-        else:
-            lines = forecast.lines()
-    elif is_instant(config):
-        experiment = prepare_all(config, data_dir())
-        lines = notice(experiment)
+    config = plan.config
+    if is_built_in(config):
+        lines = notice(plan) if is_instant(config) else []
+    elif is_virtual and config.minutes:
+        forecast, fitting = Forecast.of(plan), plan.limit_s / config.virtual.iteration_s
+        lines = forecast.lines(math.ceil(fitting))
+        if forecast.starts_untrained:
+            lines += too_short(config.minutes, fitting, is_virtual=True)
     else:
-        return config
+        lines = Forecast.of(plan).lines()
     for line in lines:
         say(line)
-    # The trial has read from a task's streams, which the run must read from their beginning.
-    return config if experiment.streams else experiment

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from p2pgan.api.briefing import Forecast
 from p2pgan.api.paths import data_dir
-from p2pgan.api.planning import is_stored, resolved
+from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources, check_clock, check_clock_applies
 from p2pgan.api.time_limit import smaller_batch
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
@@ -33,11 +33,11 @@ from p2pgan.config.values import check
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.plan import compatibility
+from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import KEYS, with_settings
 from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import unheard
 from p2pgan.plan.known_failures import foreseen_failure
-from p2pgan.plan.overlay_defaults import with_overlay_properties
 from p2pgan.plan.prepare import prepare_all, with_model
 from p2pgan.plan.scoring_time import sample_s, scores_in_time
 from p2pgan.record.verdict import too_short
@@ -217,7 +217,7 @@ class Planner:
         new: Groups = {}
         for run in runs:
             if (group := _group_of(run.cell)) not in cells and group not in new:
-                new[group] = self._on_its_network(self._tuned(run, grid), grid)
+                new[group] = self._tuned(run, grid)
         new, left_out = self._scored_alike(new), dict[str, str]()
         if makes_own_images(base) or grid.clock == "virtual":
             new, left_out = _possible(new, [*cells.values()], grid)
@@ -239,7 +239,7 @@ class Planner:
     @cached_property
     def _given(self) -> tuple[str, ...]:
         """The keys that get no default; empty if no key gets one. See `Manifest.given`."""
-        if (self._stored.cells and not self._stored.given) or is_stored(self.sources):
+        if (self._stored.cells and not self._stored.given) or self.sources.is_stored:
             return ()
         return tuple(dict.fromkeys([*AXES, *self._stored.given, *flat(self.sources.given())]))
 
@@ -252,7 +252,7 @@ class Planner:
         if not self._given:
             return config.algorithm
         given = {*self._given, *varied} - {"algorithm"}
-        return resolved(config, self.sources, "all nodes", unheard, given=given).config.algorithm
+        return choose_settings(self._request(config, "lockstep", given), unheard).config.algorithm
 
     def _check_applied(self, runs: Sequence[PlannedRun], grid: Grid) -> None:
         """Raises `ConfigError` for settings that the clock or the tables cannot do justice to."""
@@ -278,49 +278,40 @@ class Planner:
             return
         for key in grid.vary:
             _check_effect(key, new, grid)
-        if is_stored(self.sources):  # a stored run lists every key, also those of its own clock
+        if self.sources.is_stored:  # a stored run lists every key, also those of its own clock
             chosen = [*flat(dataclasses.replace(self.sources, file=None).given())]
         else:
             chosen = [key for key in keys() if value_of(base, key) != value_of(RunConfig(), key)]
         check_clock_applies([*chosen, *grid.vary], _on_clock(new, grid), grid.clock)
-
-    def _warn_once(self, line: str) -> None:
-        if line not in self._warned:
-            self._warned.add(line)
-            self.warn(line)
 
     def _given_in(self, run: PlannedRun, grid: Grid) -> set[str]:
         """Returns the keys that the user has chosen for a run."""
         given = {*self._given, *run.cell.vary, *flat(grid.variants.get(run.cell.variant, {}))}
         return given | {"batch_size"} if TOTAL_BATCH in given else given
 
-    def _on_its_network(self, run: PlannedRun, grid: Grid) -> PlannedRun:
-        """Returns a new run in virtual time with the links and machines of its overlay."""
-        if run.cell.clock != "virtual":
-            return run
-        given, before = self._given_in(run, grid), run.config
-        with in_run(run.cell):
-            after = with_overlay_properties(before, given, self._warn_once)
-        changed = (key for key in keys() if value_of(after, key) != value_of(before, key))
-        return with_defaults(run, {key: value_of(after, key) for key in changed})
+    def _request(self, config: RunConfig, clock: Clock, given: Collection[str]) -> Request:
+        is_new = bool(self._given)
+        return Request(sources=self.sources, clock=clock, config=config, given=given, is_new=is_new)
 
     def _tuned(self, run: PlannedRun, grid: Grid) -> PlannedRun:
-        """Returns a new run with the resolver's defaults."""
-        if not self._given:
-            return run
-        given = self._given_in(run, grid)
+        """Returns a new run with the defaults that `simulate` would give it."""
 
         def warn(line: str) -> None:
-            self.warn(line.replace("this run", label_of(run.cell), 1))
+            line = line.replace("this run", label_of(run.cell), 1)
+            if line not in self._warned:
+                self._warned.add(line)
+                self.warn(line)
 
         with in_run(run.cell):
             # Runs that vary in their length all get the defaults of the shortest.
             shortest = min(grid.vary.get("iterations", [run.config.iterations]))
             config = with_settings(run.config, {"iterations": shortest})
-            found = resolved(config, self.sources, "all nodes", warn, given=given)
-        tuned = with_defaults(run, found.values)
-        if line := foreseen_failure(tuned.config, run.config, run.cell.clock, data_dir()):
-            warn(line.replace("--set algorithm=", "--algorithms "))
+            request = self._request(config, run.cell.clock, self._given_in(run, grid))
+            tuned = with_defaults(run, choose_settings(request, warn).values)
+        if self._given and (
+            line := foreseen_failure(tuned.config, run.config, run.cell.clock, data_dir())
+        ):
+            warn(line)
         return tuned
 
     def _scored_alike(self, new: Groups) -> Groups:

@@ -178,7 +178,7 @@ def check_conditional(run: Run, at: str) -> None:
         raise ConfigError(
             message="the generator was trained without labels, so it cannot generate a given class",
             at=at,
-            hint="train on images with classes, with `--set train.conditional=true`",
+            hint="train a new run on images with classes, with `--set train.conditional=true`",
         )
 
 

@@ -10,9 +10,9 @@ from typing import Any
 
 from rich.console import Console
 
+from p2pgan.api.paths import data_dir
 from p2pgan.api.progress import STOPPING, STOPPING_ALL, RoundBar, VirtualBar, print_line
 from p2pgan.api.remarks import only_warnings
-from p2pgan.api.starting import device_lines
 from p2pgan.api.tracking import Tracking
 from p2pgan.comparison.cluster.spread import Failure
 from p2pgan.comparison.directory import Cell
@@ -20,6 +20,8 @@ from p2pgan.comparison.grid import PlannedRun
 from p2pgan.comparison.training import Step
 from p2pgan.config.scorers import titles_of
 from p2pgan.data.images.fitting import reading_progress
+from p2pgan.plan.placement import is_tried_for_room, placement_of
+from p2pgan.plan.prepare import prepare, with_model
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.virtual.run import Progress
 from p2pgan.text.wording import count_text, number_text
@@ -63,7 +65,7 @@ class GridProgress:
 
     def started(self, planned: PlannedRun) -> None:
         say = only_warnings if self._console.quiet else self._say
-        for line in device_lines(planned.config, planned.cell.clock):
+        for line in _device_lines(planned):
             if line not in self._notes:
                 self._notes.add(line)
                 say(line)
@@ -150,3 +152,12 @@ def grid_progress(
             yield progress
     finally:
         progress.close()
+
+
+def _device_lines(run: PlannedRun) -> list[str]:
+    """Returns the lines on a run's device. Its images are read only if a GPU may lack room."""
+    config = with_model(run.config)
+    placement = placement_of(config)
+    if is_tried_for_room(config, placement.device):
+        placement = prepare(config, data_dir(), clock=run.cell.clock)._place
+    return placement.lines()

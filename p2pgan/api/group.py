@@ -14,7 +14,7 @@ from p2pgan.api.paths import data_dir
 from p2pgan.api.sources import Sources
 from p2pgan.config.mask_labels import ANY, MEANING_KEYS
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, RUN_TABLE, config_from, flat, read_tables
+from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, config_from, flat
 from p2pgan.daemon.network.keys import KEYS_FOLDER
 from p2pgan.data.datasets import DATASETS, OWN
 from p2pgan.data.images.sources import Survey
@@ -83,7 +83,7 @@ def new_settings(sources: Sources, *, has_sites: bool, has_hub: bool) -> dict[st
     Raises:
         ConfigError: if they are invalid, belong to one site, or do not suit the overlay.
     """
-    if sources.file is not None and RUN_TABLE in read_tables(sources.file):
+    if sources.is_stored:
         raise ConfigError(
             message="this is the `run.toml` of a run, which has the settings of one machine too",
             at=f"--config {sources.file}",

@@ -4,92 +4,102 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Literal
 
+from p2pgan.api import training
 from p2pgan.api.grids import base_of
 from p2pgan.api.group import with_group
 from p2pgan.api.paths import PathLike, data_dir, temporary
-from p2pgan.api.planning import is_stored, resolved
+from p2pgan.api.planning import Daemon, Request, choose_settings, plan_run
 from p2pgan.api.servers import WHY, server_defaults
 from p2pgan.api.sources import Sources
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, to_tables
+from p2pgan.data.benchmarks.read import MissingDataError
+from p2pgan.data.datasets import OWN
 from p2pgan.data.types import Say
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.plan.defaults import on_one_machine
-from p2pgan.plan.prepare import prepare, with_model
-from p2pgan.plan.resolver import Resolved
-from p2pgan.plan.situation import has_own_images, surveys_of
+from p2pgan.plan.components import Clock
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.images import unheard
+from p2pgan.plan.prepare import with_model
+from p2pgan.plan.situation import surveys_of
 
 Command = Literal["simulate", "train", "compare", "up", "node"]
 
 
 def settings_of_new_run(
-    sources: Sources, command: Command, data: Sequence[PathLike], say: Say
+    sources: Sources,
+    command: Command,
+    data: Sequence[PathLike],
+    say: Say,
+    clock: Clock = "lockstep",
 ) -> tuple[dict[str, Any], dict[str, str]]:
-    """Returns the values that a new run would store, where they differ from `RunConfig()`.
+    """Plans a run, and returns its values that differ from `RunConfig()`, and their reasons.
 
-    The second result has the reason for each of them.
+    If the run cannot start here, they are the values that need no images.
 
     Args:
         data: the paths of the user's images. A daemon has the first, and the others theirs.
+        say: is told what the command would warn of.
     """
-    sources = with_group(sources, say) if command == "node" else sources
-    result, given = _resolved_for(command, sources, data, say), flat(sources.given())
-    config = with_model(result.config)
+    request, reasons = _request_of(command, sources, data, say, clock)
     try:
-        if has_own_images(config):
-            config = _prepared(config, say)
+        start = plan_run(request, say, _warnings(say), 0.0 if command == "train" else None)
+        config, reasons = start.plan.config, reasons | start.defaults
+        reasons |= dict.fromkeys(start.fitted, "it fits the time limit on this machine")
     except P2PGanError as error:
-        if data:  # otherwise the images may be on other machines
+        chosen = choose_settings(request, unheard)
+        config, reasons = _without_images(chosen.config), reasons | chosen.reasons
+        is_elsewhere = config.dataset == OWN or isinstance(error, MissingDataError)
+        if data or not is_elsewhere:
             say(f"warning: a run with these settings would be refused: {error}")
-    if command == "up":
-        config = on_one_machine(config)
-    usual = {"batch_size": config.batch_size or model(config.model or "").batch_size}
-    if config.exchange_epochs is None:
-        usual["exchange_every"] = config.exchange_every or algorithm(config.algorithm).usual_period
-    values = flat(to_tables(config)) | usual | {"score.scorer": config.scorer}
+    values = flat(to_tables(config)) | {"score.scorer": config.scorer}
     plain = flat(to_tables(RunConfig()))
     values = {key: value for key, value in values.items() if value != plain.get(key)}
-    reasons = dict.fromkeys(values, "it follows from the data, the model or the algorithm")
-    return values, reasons | dict.fromkeys(given, "you have set it") | result.reasons
+    usual = dict.fromkeys(values, "it follows from the data, the model or the algorithm")
+    return values, usual | reasons | dict.fromkeys(flat(request.sources.given()), "you have set it")
 
 
-def _resolved_for(
-    command: Command, sources: Sources, data: Sequence[PathLike], say: Say
-) -> Resolved:
+def _request_of(
+    command: Command, sources: Sources, data: Sequence[PathLike], say: Say, clock: Clock
+) -> tuple[Request, dict[str, str]]:
+    """Returns what the command would ask for, and the reasons for the defaults that it brings."""
     if command == "node":
-        facts: dict[str, Any] = {}
-        if len(data) > 1:  # the daemons tell each other about their images
-            sites = surveys_of(sources.with_sites(data).config(), data_dir())
-            facts = {"sites": sites, "has_met": True}
-        own: dict[str, Any] = {"data": str(data[0]) if data else None}
-        if facts and sources.given().keys().isdisjoint(("nodes", "overlay")):
-            own["nodes"] = len(data)
-        sources = replace(sources, options={**sources.options, **own})
-        result = resolved(sources.config(), sources, "daemon", say, **facts)
-        if not is_stored(sources):
-            result.take(server_defaults(result.config, flat(sources.given())), WHY)
-        return result
-    sources = sources.with_sites(data) if command == "train" else sources.with_data(data)
+        request = _of_daemon(with_group(sources, say), data)
+        values = server_defaults(request.config, request.given) if request.is_new else {}
+        config = with_settings(request.config, values)
+        return replace(request, config=config), dict.fromkeys(values, WHY)
+    if command == "train":
+        length = [training.LENGTH] if data else []
+        return Request.of(sources.with_sites(data), "lockstep", *length), {}
+    request = Request.of(sources.with_data(data), "daemons" if command == "up" else clock)
     if command != "compare":
-        return resolved(sources.config(), sources, "all nodes", say)
-    base, _ = base_of(sources, None, ComparisonDirectory(temporary("compare")))
-    result = resolved(base, sources, "all nodes", say)
-    if "score.final_samples" not in flat(sources.given()):
-        result.reasons["score.final_samples"] = "a comparison measures the final quality"
-    return result
+        return request, {}
+    base, _ = base_of(request.sources, None, ComparisonDirectory(temporary("compare")))
+    final = {"score.final_samples": base.score.final_samples}
+    request = replace(request, config=with_settings(request.config, final))
+    return request, dict.fromkeys(final, "a comparison measures the final quality")
 
 
-def _prepared(config: RunConfig, say: Say) -> RunConfig:
-    """Returns the settings with those filled in that follow from reading the images.
+def _of_daemon(sources: Sources, data: Sequence[PathLike]) -> Request:
+    """Returns the request of a daemon that has met the owners of the other `data`."""
+    sites = surveys_of(sources.with_sites(data).config(), data_dir()) if len(data) > 1 else []
+    if sites and sources.given().keys().isdisjoint(("nodes", "overlay")):
+        sources = sources.with_options(nodes=len(data))
+    sources = sources.with_options(data=str(data[0]) if data else None)
+    return replace(Request.of(sources, "daemons"), daemon=Daemon("", sites))
 
-    Of the notes on the images, `say` gets the warnings about too few patients.
-    """
 
-    def tell(line: str) -> None:
-        if line.startswith("warning: ") and "`site.min_patients`" in line:
-            say(line)
+def _warnings(say: Say) -> Say:
+    return lambda line: say(line) if line.startswith("warning: ") else None
 
-    return prepare(config, data_dir(), tell).config
+
+def _without_images(config: RunConfig) -> RunConfig:
+    """Returns `config` with the model, batch and period that it gets whatever its images are."""
+    config = with_model(config)
+    values = {"batch_size": config.batch_size or model(config.model or "").batch_size}
+    if config.exchange_epochs is None:
+        values["exchange_every"] = config.exchange_every or algorithm(config.algorithm).usual_period
+    return with_settings(config, values)

@@ -7,7 +7,7 @@ from typing import Any, Self, Unpack
 import msgspec
 
 from p2pgan.api.argument_types import AlgorithmLike, Images, ModelLike, OverlayLike
-from p2pgan.api.arguments import read_arguments, with_settings
+from p2pgan.api.arguments import arguments_noted, read_arguments, with_settings
 from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.api.node_plan import plan_node
 from p2pgan.api.paths import PathLike, absolute
@@ -119,7 +119,8 @@ class Node:
             raise self._refusal("the node was already started", hint)
         if self._pair is not None:  # a later model of the same structure may have replaced this one
             OWN_MODELS.add(self._pair.name, self._pair)
-        launch, plan = plan_node(self._given.sources, self._options, self._member, self._say)
+        with arguments_noted():
+            launch, plan = plan_node(self._given.sources, self._options, self._member, self._say)
         self._given.warn_of_fitting(plan.config)
         launch = dataclasses.replace(launch, directory=absolute(launch.directory))
         self.id = launch.node

@@ -20,7 +20,7 @@ from p2pgan.api.other_sites import (
     with_agreed_classes,
 )
 from p2pgan.api.paths import data_dir
-from p2pgan.api.planning import is_stored, resolved
+from p2pgan.api.planning import Daemon, Request, plan_run
 from p2pgan.api.protection import TUNED_PROTECTIONS, check_agreed, check_not_weaker
 from p2pgan.api.servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.api.sources import Sources
@@ -54,9 +54,7 @@ from p2pgan.overlay.group_file import dials_out, is_group, listed_in, settings_i
 from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.known_failures import failure_warning
-from p2pgan.plan.prepare import prepare, with_model, with_worker
-from p2pgan.plan.scoring_time import fewer_scorings
+from p2pgan.plan.prepare import with_model
 from p2pgan.plan.situation import has_own_images
 from p2pgan.plan.start import start_of
 from p2pgan.record.rundir import RunDirectory
@@ -94,6 +92,13 @@ def plan_node(
         return node.launch(meeting, tell or say)
 
 
+def _planned(request: Request, say: Say) -> tuple[Experiment, Collection[str]]:
+    """Returns a daemon's plan, and the keys that got tuned defaults."""
+    start = plan_run(request, say)
+    assert isinstance(start.plan, Experiment)
+    return start.plan, start.defaults
+
+
 def _brief(plan: Experiment, node: str, say: Say, *, resumes: bool) -> None:
     """Tells the node's plan, and for a user's own images the expected time and traffic."""
     neighbors = neighbors_of(plan, roles.whole_overlay(plan), node)
@@ -107,7 +112,7 @@ def _brief(plan: Experiment, node: str, say: Say, *, resumes: bool) -> None:
 class _ListedNode:
     """Prepares a node that the overlay lists, as opposed to one that joins later.
 
-    Each step refines `config`, from what the user has given to what the node runs with.
+    `config` has what the user and the group have given, and `plan_run` chooses the rest.
     """
 
     def __init__(self, sources: Sources, options: NodeOptions, say: Say) -> None:
@@ -119,7 +124,7 @@ class _ListedNode:
         """The given settings that are the site's own, and not its group's."""
         self.edition = EditionAtSite.of(self.config, self.name, options.out)
         self.there = self._run_to_resume()
-        self.is_new = self.there is None and not is_stored(sources)
+        self.is_new = self.there is None and not sources.is_stored
         """Whether the run gets today's defaults."""
 
     @property
@@ -138,8 +143,8 @@ class _ListedNode:
                 self.config, self.given, self.options, arrival, self.say, is_new=self.is_new
             )
         )
-        best = self._settle(arrival, others)
-        plan, node = self._prepare(plain)
+        plan, best = _planned(self._request(arrival, others), self.say)
+        node = self._placed(plan)
         start_of(plan)  # it raises if the networks do not fit
         arrival.review(plan, others.sites, self.say)
         run = self.options.run or _usual_name(plan, plain, best)
@@ -218,34 +223,34 @@ class _ListedNode:
         tell_terms(self.config, self.name, receivers, self.say, resumes=options.resume)
         return arrival
 
-    def _settle(self, arrival: Arrival, others: Others) -> Collection[str]:
-        """Fills in what follows from the meeting, and returns the keys that got tuned defaults."""
+    def _request(self, arrival: Arrival, others: Others) -> Request:
+        """Returns the run that the node asks for, with what follows from the meeting."""
         config, given, (sites, form, waiting) = self.config, self.given, others
         if arrival.start is not None:
             config = with_settings(config, arrival.start.settings())
         _warn_of_overrides(_changes_to(form, given), self.say)
-        config = with_settings(config, {key: form[key] for key in form if key not in given})
-        facts: dict[str, Any] = {"given": given}
-        if sites:
-            facts = {"sites": sites, "has_met": True, "given": form | given}
-        best = {}
-        if self.is_new:
-            best = resolved(config, self.sources, "daemon", self.say, **facts).values
-        config = with_settings(config, best)
-        if arrival.edition is not None:
-            arrival.edition.check_protection(config, self.chosen)
-        if sites:
-            check_classes(config, given)
-        self.config = config if sites else with_agreed_classes(config, self.options, waiting)
-        return best
 
-    def _prepare(self, plain: RunConfig) -> tuple[Experiment, str]:
-        """Reads the images, and returns the run with this node's id in its overlay."""
-        options, say = self.options, self.say
-        if line := self.sources.unread(self.config, "daemons"):
-            say(line)
-        is_hub = COORDINATOR in (options.id, options.role)
-        plan = prepare(self.config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
+        def agreed(chosen: RunConfig) -> RunConfig:
+            if arrival.edition is not None:
+                arrival.edition.check_protection(chosen, self.chosen)
+            if not sites:
+                return with_agreed_classes(chosen, self.options, waiting)
+            check_classes(chosen, given)
+            return chosen
+
+        is_hub = self.options.role is Role.coordinator
+        return Request(
+            sources=self.sources,
+            clock="daemons",
+            config=with_settings(config, {key: form[key] for key in form if key not in given}),
+            given=form | given if sites else given,
+            is_new=self.is_new,
+            daemon=Daemon(COORDINATOR if is_hub else self.name, sites, agreed),
+        )
+
+    def _placed(self, plan: Experiment) -> str:
+        """Returns this node's id in the plan's overlay, once its role and address are checked."""
+        options = self.options
         roles.check_algorithm(plan)
         overlay = roles.whole_overlay(plan)
         if options.role is Role.coordinator and COORDINATOR not in plan.system.hubs:
@@ -257,12 +262,9 @@ class _ListedNode:
         if options.resume and options.id not in overlay.nodes:
             _check_came_early(options)
         node = _node_id(options.id, options.role, overlay.nodes)
-        _tell_left_out(plan, node, say)
-        is_judged = self.is_new and plan.shards
-        if is_judged and (line := failure_warning(plan, plain, "daemons")):
-            say(line)
+        _tell_left_out(plan, node, self.say)
         check_addresses(plan, overlay, node, options.address)
-        return _in_time(plan, node, self.given) if self.is_new else plan, node
+        return node
 
     def _begin(
         self,
@@ -335,15 +337,6 @@ def _in_group(config: RunConfig, options: NodeOptions, say: Say) -> NodeOptions:
             say(f"note: {listed} is not this machine's address, so a router must pass calls on")
         return options._replace(address=inside)
     return options
-
-
-def _in_time(plan: Experiment, node: str, given: Collection[str]) -> Experiment:
-    """Returns a new run with no more scorings than fit into its time limit on this machine."""
-    if not (plan.config.minutes and plan.system.is_owner(node)):
-        return plan
-    if not (values := fewer_scorings(plan, plan.limit_s, given)):
-        return plan
-    return dataclasses.replace(plan, config=with_settings(plan.config, values))
 
 
 def _usual_name(plan: Experiment, plain: RunConfig, best: Collection[str]) -> str:
@@ -474,10 +467,16 @@ def _joining(
         config = with_settings(config, newcomer_defaults(config, given, member))
     receivers = {row.node for row in charter.members} - {new.node}
     tell_terms(config, new.node, receivers, say, resumes=options.resume)
-    if line := sources.unread(config, "daemons"):
-        say(line)
+    request = Request(
+        sources=sources,
+        clock="daemons",
+        config=joining.settle(config, directory, new, member),
+        given=given,
+        is_new=False,
+        daemon=Daemon(new.node, joins=not options.resume, since=new.since if new.is_worker else 0),
+    )
     try:
-        plan = prepare(joining.settle(config, directory, new, member), data_dir(), say, _training=1)
+        plan, _ = _planned(request, say)
     except MissingDataError as error:
         if kind_of(config.dataset) != FOLDER or "dataset" in sources.given():
             raise
@@ -487,10 +486,6 @@ def _joining(
         if "`classes`" in (error.hint or ""):  # a newcomer cannot change the run's classes
             check_classes(config, given)
         raise
-    if new.is_worker:
-        plan = with_worker(plan, new.node, new.since)
-    if not options.resume:
-        plan = _in_time(plan, new.node, given)
     join_directory(plan, directory, charter.run, new.node, resume=options.resume)
     if config.data is not None:
         _remember(directory.path, new.node, config.data, say)

@@ -1,148 +1,268 @@
-"""Plans a new run: from the sources of its settings to what its simulator starts with."""
+"""Turns the sources of a run's settings, and its images, into its plan.
 
-from dataclasses import replace
+    Sources ──Request.of──▶ Request ──choose_settings──▶ settings ──prepared──▶ plan
+
+`plan_run` takes these steps for every command and Python call, for all nodes or for one daemon.
+Simulators and daemons run the plan as it is.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
-from p2pgan.api.briefing import brief, is_instant
+from p2pgan.api.briefing import Forecast, brief, is_instant, tell_counts
 from p2pgan.api.paths import data_dir
 from p2pgan.api.remarks import only_warnings
 from p2pgan.api.sources import Layer, Sources, check_clock
-from p2pgan.api.time_limit import brief_in_time, daemons_in_time, no_common_clock
+from p2pgan.api.time_limit import (
+    check_open_length,
+    length_in_time,
+    no_common_clock,
+    smaller_batch,
+)
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import RUN_TABLE, flat, read_tables
+from p2pgan.config.toml import flat
 from p2pgan.data.images.fitting import reading_progress
+from p2pgan.data.images.sources import Survey
 from p2pgan.data.types import Say
 from p2pgan.gan.scoring import resnet
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.group_file import is_group, listed_in
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
-from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.defaults import ONE_MACHINE, is_built_in, with_settings
 from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.known_failures import foreseen_failure
-from p2pgan.plan.overlay_defaults import with_overlay_properties
-from p2pgan.plan.prepare import prepare_all, with_model
+from p2pgan.plan.images import unheard
+from p2pgan.plan.known_failures import failure_warning
+from p2pgan.plan.overlay_defaults import overlay_properties
+from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.prepare import prepare, prepare_all, with_model, with_worker
 from p2pgan.plan.reading import has_own
 from p2pgan.plan.resolver import Resolved, resolve
+from p2pgan.plan.scoring_time import fewer_scorings
 from p2pgan.plan.situation import Situation, Way
+from p2pgan.text.escaping import printable
+from p2pgan.types import COORDINATOR
 
 
-class NewRun(NamedTuple):
-    """A new run of all nodes, ready for its simulator or its supervisor."""
+class Daemon(NamedTuple):
+    """The one node that a process runs, and what it has learned from the others."""
 
-    start: RunConfig | Experiment
-    """Its settings, with its images if they have been read already."""
-    minutes: float | None
-    """The time limit of a run in lockstep, whose settings hold the iterations that should fit."""
+    node: str
+    sites: Sequence[Survey] = ()
+    """The images of all nodes, if they have met."""
+    agreed: Callable[[RunConfig], RunConfig] = lambda config: config
+    """Checks the chosen settings against the group's, and adds the classes of running nodes."""
+    joins: bool = False
+    """Whether it enters a run in progress for the first time."""
+    since: int = 0
+    """1 for the first worker that joins late, 2 for the second, and so on."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Request:
+    """The run that a user asks for, before any default is chosen or any image is read."""
+
+    sources: Sources
+    clock: Clock
+    config: RunConfig
+    given: Collection[str]
+    """The keys that get no default."""
+    is_new: bool
+    """Whether it gets tuned defaults. Settings from a stored or a running run get none."""
+    minutes: float | None = None
+    """The time limit of a run in lockstep, whose settings get the iterations that should fit."""
+    daemon: Daemon | None = None
+    """`None` if the command starts all nodes."""
+
+    @classmethod
+    def of(cls, sources: Sources, clock: Clock, *beneath: Layer) -> "Request":
+        """Returns the request for all nodes. Settings `beneath` override only the defaults."""
+        config, given, minutes = sources.config(*beneath), {*flat(sources.given())}, None
+        if config.minutes and clock == "torchrun":
+            raise no_common_clock()
+        if config.minutes and clock == "lockstep":
+            config, minutes = with_settings(config, {"minutes": None}), config.minutes
+        if sources.is_stored:
+            typed = flat(replace(sources, file=None).given())
+            config = _without_unfit_pairs(config, typed)
+            # It lists every key, but its plain values are no choice on another overlay.
+            given = {*typed} if "overlay" in typed else given
+        return cls(
+            sources=sources,
+            clock=clock,
+            config=config,
+            given=given,
+            is_new=not sources.is_stored,
+            minutes=minutes,
+        )
+
+
+class Start(NamedTuple):
+    """A plan, and how it is to be run."""
+
+    plan: RunPlan
+    clock: Clock
+    minutes: float | None = None
+    """The time limit of a run in lockstep."""
+    defaults: Mapping[str, str] = {}
+    """The keys that got a default, with the reason for each."""
+    fitted: Collection[str] = ()
+    """The keys whose values follow from the time limit and this machine's speed."""
+    start_s: float | None = None
+    """When the time limit began; `None`: with the first round."""
+    name: str | None = None
+    """The name of the run that a replay repeats."""
 
 
 def plan_run(
-    sources: Sources,
-    clock: Clock,
-    say: Say,
-    briefing: Say | None,
-    *beneath: Layer,
-    start_s: float | None = None,
-) -> NewRun:
-    """Turns the user's settings and images into a new run, for every command that starts all nodes.
+    request: Request, say: Say, briefing: Say | None = None, start_s: float | None = None
+) -> Start:
+    """Chooses a run's open settings, reads its images, and fits it to its time limit.
 
     Args:
         say: is told of settings that have no effect or are known to fail.
         briefing: is told of the images, the model, and the expected time and traffic. Without it,
             the speed is measured only if a time limit needs it.
-        beneath: more settings, such as a recipe's, which override only the defaults.
         start_s: when the command began, if its time limit covers all of it and not only the
             rounds. A model that is fitted in seconds has no rounds to limit, but meets that limit.
     Raises:
         P2PGanError: if the run cannot start.
     """
-    config, minutes = sources.config(*beneath), None
-    if config.minutes and clock == "torchrun":
-        raise no_common_clock()
-    if config.minutes and clock == "lockstep":
-        config, minutes = with_settings(config, {"minutes": None}), config.minutes
-    config, given = new_config(config, sources, clock, say), flat(sources.given())
-    if clock == "daemons":
-        config = daemons_in_time(config, given)
-    if minutes and (start_s is None or not is_instant(config)):
-        tell = briefing or only_warnings
-        return NewRun(brief_in_time(config, minutes, given, tell, start_s), minutes)
-    if briefing is not None:
-        start = brief(config, briefing, is_virtual=clock == "virtual")
-        return NewRun(config if clock == "torchrun" else start, None)  # each rank picks its device
-    if has_own(config) and config.virtual.train == "networks" and clock != "torchrun":
-        return NewRun(prepare_all(config, data_dir(), only_warnings), None)
-    return NewRun(config, None)
-
-
-def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> RunConfig:
-    """Returns a new run's checked settings, with tuned defaults filled in.
-
-    `say` is told which of the user's settings have no effect, and if the run is known to fail.
-    `clock` says how the nodes are run.
-
-    Raises:
-        ConfigError: if the settings are incompatible.
-    """
+    clock, daemon, minutes = request.clock, request.daemon, request.minutes
     if clock != "daemons":
-        check_clock(config, "lockstep" if clock == "torchrun" else clock)
-    tuned = resolved(config, sources, "all nodes", say).config
+        check_clock(request.config, "lockstep" if clock == "torchrun" else clock)
+    chosen = choose_settings(request, say)
+    config = daemon.agreed(chosen.config) if daemon else chosen.config
+    compatibility.check(with_model(config), clock)
+    if line := request.sources.unread(config, clock):
+        say(line)
+    if start_s is not None and is_instant(config):
+        minutes = None
+    if minutes:
+        check_open_length(config)
+    tell = say if daemon else _of_images(config, briefing, is_timed=bool(minutes))
+    with reading_progress(briefing or unheard):
+        plan = prepared(config, clock, tell, daemon)
+    if not isinstance(plan, Experiment):
+        return Start(plan, clock, None, chosen.reasons)
+    if (request.is_new or not daemon) and (line := failure_warning(plan, request.config, clock)):
+        say(line)
+    if not daemon:
+        tell_counts(plan, tell)
+    plan, forecast, fitted = _in_time(plan, config, replace(request, minutes=minutes), tell)
+    if forecast and minutes:
+        for line in forecast.lines_in(minutes, start_s=start_s):
+            tell(line)
+    elif briefing:
+        brief(plan, briefing, is_virtual=clock == "virtual")
+    return Start(plan, clock, minutes, chosen.reasons, fitted, start_s)
+
+
+def choose_settings(request: Request, say: Say) -> Resolved:
+    """Returns a run's settings with its defaults, and gets the pretrained weights that they need.
+
+    `say` is told if the run does without its classes or the best scorer.
+    """
+    config, daemon = request.config, request.daemon
+    way: Way = "daemon" if daemon else "all nodes"
+    sites = daemon.sites if daemon else ()
+    run = Situation(
+        config=config,
+        given=request.given,
+        way=way,
+        data_dir=data_dir(),
+        sites=sites,
+        has_met=bool(sites),
+    )
+    chosen = Resolved(run)
+    if request.is_new:
+        if not daemon and (overlay := listed_in(config.overlay)) and is_group(overlay):
+            say(f"warning: only `p2pgan node start` reads the settings in {config.overlay}")
+        if model_kind(config.model).is_pretrained:
+            resnet.fetched(resnet.WEIGHTS, config.model or "")
+        with reading_progress(say):
+            chosen = resolve(run, resnet.fetched)
+        for line in (*chosen.warnings, *chosen.notes):
+            say(line)
+    if request.clock == "virtual":
+        chosen.override(
+            overlay_properties(chosen.config, request.given, say), "the overlay states it"
+        )
+    if request.clock == "daemons" and not daemon and config.membership.preset == "auto":
+        chosen.override(ONE_MACHINE, "all nodes are on this machine")
+    return chosen
+
+
+def prepared(
+    config: RunConfig, clock: Clock, say: Say = unheard, daemon: Daemon | None = None
+) -> RunPlan:
+    """Reads the images of a run whose settings are chosen, and checks it against its clock."""
+    if daemon is not None:
+        is_hub = daemon.node == COORDINATOR
+        plan = prepare(config, data_dir(), say, is_coordinator=is_hub, clock=clock)
+        return with_worker(plan, daemon.node, daemon.since) if daemon.since else plan
+    if clock == "daemons":
+        return prepare_all(config, data_dir(), say)
     if clock == "virtual":
-        tuned = with_overlay_properties(tuned, _chosen_keys(sources), say)
-    compatibility.check(with_model(tuned), clock)
-    if line := sources.unread(tuned, clock):
-        say(line)
-    if line := foreseen_failure(tuned, config, clock, data_dir()):
-        say(line)
-    return tuned
+        from p2pgan.sim.virtual import run as virtual  # a run imports only its own simulator
+
+        return virtual.prepared(config, data_dir(), say)
+    from p2pgan.sim.lockstep import run as lockstep
+
+    return lockstep.prepared(config, data_dir(), clock, say)
 
 
-def _chosen_keys(sources: Sources) -> set[str]:
-    """Returns the keys that the user has set.
+def _of_images(config: RunConfig, briefing: Say | None, *, is_timed: bool) -> Say:
+    """Returns who hears how a run's images are read. Built-in data sets need no word."""
+    if is_built_in(config):
+        return unheard
+    if briefing is None:
+        return only_warnings if has_own(config) or is_timed else unheard
+    return lambda line: briefing(printable(line))
 
-    A stored run lists every key. Its plain values are no choice once it gets another overlay.
+
+def _in_time(
+    plan: Experiment, config: RunConfig, request: Request, say: Say
+) -> tuple[Experiment, Forecast | None, Collection[str]]:
+    """Fits a plan that was prepared from `config` to its time limit, by its speed on this machine.
+
+    Returns the plan, its speed if all its nodes train here in lockstep, and the keys that changed.
     """
-    typed = flat(replace(sources, file=None).given())
-    return {*typed} if "overlay" in typed and is_stored(sources) else {*flat(sources.given())}
+    daemon, given = request.daemon, {*request.given, *flat(request.sources.given())}
+    values: dict[str, Any] = {}
+    if daemon is not None:  # sites must agree on the batch, so it does not depend on their speed
+        is_fresh = request.is_new or daemon.joins
+        if config.minutes and is_fresh and plan.system.is_owner(daemon.node):
+            values = fewer_scorings(plan, plan.limit_s, given)
+        return _with(plan, values), None, values
+    is_supervised = request.clock == "daemons" and not is_built_in(config)
+    if not (minutes := config.minutes if is_supervised else request.minutes):
+        return plan, None, ()
+    forecast = Forecast.of(plan)
+    if batch := smaller_batch(forecast, 60 * minutes, given):
+        smaller = prepared(with_settings(config, batch), request.clock)
+        assert isinstance(smaller, Experiment)
+        plan, forecast = smaller, Forecast.of(smaller)
+    if is_supervised:
+        values = fewer_scorings(plan, plan.limit_s, given, is_one_node=False)
+    else:
+        values = length_in_time(forecast, minutes, given, say)
+    plan = _with(plan, values)
+    return plan, forecast._replace(experiment=plan), {*batch, *values}
 
 
-def resolved(config: RunConfig, sources: Sources, way: Way, say: Say, **facts: Any) -> Resolved:
-    """Returns the settings of a new run, and gets the pretrained weights that they need.
-
-    Settings that come from an earlier run's `run.toml` get no defaults.
-
-    Args:
-        config: the user's settings, which come from `sources`.
-        say: is told if the run does without its classes or the best scorer.
-        facts: further fields of the run's `Situation`.
-    """
-    facts = {"given": flat(sources.given())} | facts
-    run = Situation(config=config, way=way, data_dir=data_dir(), **facts)
-    if is_stored(sources):
-        return Resolved(replace(run, config=_without_unfit_pairs(config, sources)))
-    if way != "daemon" and (overlay := listed_in(config.overlay)) and is_group(overlay):
-        say(f"warning: only `p2pgan node start` reads the settings in {config.overlay}")
-    if model_kind(config.model).is_pretrained:
-        resnet.fetched(resnet.WEIGHTS, config.model or "")
-    with reading_progress(say):
-        result = resolve(run, resnet.fetched)
-    for line in (*result.warnings, *result.notes):
-        say(line)
-    return result
+def _with(plan: Experiment, values: Mapping[str, Any]) -> Experiment:
+    """Returns the plan with other values for keys that its images and networks do not follow."""
+    return replace(plan, config=with_settings(plan.config, values)) if values else plan
 
 
-def _without_unfit_pairs(config: RunConfig, sources: Sources) -> RunConfig:
-    """Drops a stored run's pairs and their last mean, if the user's changes rule pairs out."""
-    typed = flat(replace(sources, file=None).given())
+def _without_unfit_pairs(config: RunConfig, typed: Mapping[str, Any]) -> RunConfig:
+    """Drops a stored run's pairs and their last mean, if the `typed` changes rule pairs out."""
     if config.exchange.draw != "pairs" or "exchange.draw" in typed:
         return config
     chosen = algorithm(config.algorithm)
     if chosen.family == "average" and not compatibility.conflicts(config, None, chosen):
         return config
     return with_settings(config, {"exchange.draw": "auto", "final": typed.get("final", "none")})
-
-
-def is_stored(sources: Sources) -> bool:
-    """Returns whether the settings come from the `run.toml` of an earlier run."""
-    return sources.file is not None and RUN_TABLE in read_tables(sources.file)

@@ -23,7 +23,6 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.record import schema
 from p2pgan.record.scores import mean_fid
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.text.advice import reworded
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import left_text, time_left_s
 from p2pgan.views.terminal.result import COSTS, costs_text
@@ -284,5 +283,5 @@ def stderr_lines(*, is_shown: bool = True) -> Callable[[str], None]:
 
 def print_line(console: Console, line: str) -> None:
     """Prints without markup or wrapping."""
-    line = printable(reworded(line))
+    line = printable(line)
     console.print(line, soft_wrap=True, highlight=False, markup=False, emoji=False)

@@ -6,17 +6,25 @@ from typing import Any, Final, Literal, NamedTuple
 
 from msgspec.structs import replace
 
+from p2pgan.api.briefing import Forecast, is_instant
+from p2pgan.api.planning import Start, prepared
 from p2pgan.api.sources import check_clock
+from p2pgan.api.time_limit import check_open_length
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, config_from, flat, value_of
-from p2pgan.errors import ConfigError
+from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, config_from, flat, keys, value_of
+from p2pgan.data.types import Say
+from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.hardware import cores
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import is_family
+from p2pgan.plan.components import Clock
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.images import unheard
 from p2pgan.plan.private_folder import keep_private
 from p2pgan.plan.resume import stored_config
 from p2pgan.plan.start import versions
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.text.escaping import shell_word
 
 LENGTH: Final = ("iterations", "minutes", "score.patience", "virtual.duration_s")
 ROUNDING: Final = (
@@ -50,6 +58,27 @@ class Resumed(NamedTuple):
     """Remarks for the user."""
     minutes: float | None = None
     """For how much longer a run in lockstep is to train, if a time was given."""
+
+    def start(self, clock: Clock, briefing: Say = unheard, start_s: float | None = None) -> Start:
+        """Reads the run's images. With `start_s`, as for `plan_run`, it tells what time remains."""
+        minutes = None if start_s is not None and is_instant(self.config) else self.minutes
+        if minutes:
+            check_open_length(self.config)
+        try:
+            plan = prepared(self.config, clock, briefing)
+        except DataError as error:  # as when an earlier version took images that this one refuses
+            if ({*error.settings.values(), error.at} & {*keys()}) <= {*LENGTH, *ROUNDING, *FREE}:
+                raise
+            raise DataError(
+                message=f"cannot resume with the run's settings: {error.changed(hint='')}",
+                at="",
+                hint=f"start a new run with `--from {shell_word(self.directory.path)}`, and for "
+                f"that one {error.hint}",
+            ) from None
+        if minutes and start_s is not None and isinstance(plan, Experiment):
+            for line in Forecast.of(plan).lines_in(minutes, self.config.iterations, start_s):
+                briefing(line)
+        return Start(plan, clock, minutes, start_s=start_s)
 
 
 def resumed(

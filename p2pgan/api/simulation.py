@@ -7,19 +7,16 @@ from p2pgan.api.argument_types import AlgorithmLike, Data, ModelLike, OverlayLik
 from p2pgan.api.arguments import read_arguments, with_settings
 from p2pgan.api.grids import recipe_layers
 from p2pgan.api.paths import PathLike, absolute, temporary
-from p2pgan.api.planning import plan_run
+from p2pgan.api.planning import Request, plan_run
 from p2pgan.api.progress import stderr_lines
 from p2pgan.api.remarks import warn
 from p2pgan.api.resuming import resumed
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
-from p2pgan.api.starting import run_lockstep, run_virtual, with_warnings
-from p2pgan.api.time_limit import keeping_time
+from p2pgan.api.starting import simulated, with_warnings
 from p2pgan.api.tracking import Track, Tracking
-from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.prepare import with_model
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results import saved
 from p2pgan.system.signals import deferred_sigterm
@@ -79,27 +76,23 @@ def simulate(
     """
     named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
     given = read_arguments({**settings, **named, "data": data, "minutes": minutes}, config)
-    target: Path | RunDirectory | None
-    wanted: RunConfig | Experiment
+    target: Path | RunDirectory
     if resume is None:
         tracking = Tracking(track)
         layers = recipe_layers(None if recipe is None else str(recipe))
-        briefing = stderr_lines() if progress else None
-        wanted, minutes = plan_run(given.sources, clock, warn, briefing, *layers)
-        planned = wanted if isinstance(wanted, RunConfig) else wanted.config
-        if given.images is not None:
-            given.warn_of_fitting(with_model(planned))
-        path = target = temporary(planned.algorithm) if out is None else absolute(out)
+        request = Request.of(given.sources, clock, *layers)
+        start = plan_run(request, warn, stderr_lines() if progress else None)
+        if given.images is not None and isinstance(start.plan, Experiment):
+            given.warn_of_fitting(start.plan.config)
+        path = target = temporary(start.plan.config.algorithm) if out is None else absolute(out)
     else:
         check(not isinstance(resume, bool), "resume", "the directory of the run to resume", resume)
         path = absolute(resume)
         old = resumed(path, given.sources.given(), out=out, recipe=recipe, wanted_clock=clock)
         warn("; ".join(old.notes))
-        tracking, wanted, clock = Tracking(track, resumed=path), old.config, old.clock
-        target, minutes = None if old.is_over else old.directory, old.minutes
+        if old.is_over:
+            return with_warnings(Run(saved.Run.open(path), given.images))
+        tracking, start, target = Tracking(track, resumed=path), old.start(old.clock), old.directory
     with tracking, deferred_sigterm():
-        if target is not None and clock == "virtual":
-            run_virtual(wanted, target, tracking, progress)
-        elif target is not None:
-            run_lockstep(wanted, target, tracking, progress, watch=keeping_time(wanted, minutes))
+        simulated(start, target, tracking, progress)
     return with_warnings(Run(saved.Run.open(path), given.images))

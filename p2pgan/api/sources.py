@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from p2pgan.api.paths import PathLike, absolute
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import typed_value, variable_value
-from p2pgan.config.toml import config_from, flat, merge, nested, read_tables
+from p2pgan.config.toml import RUN_TABLE, config_from, flat, merge, nested, read_tables
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.plan.own_code.loading import admitted
@@ -82,6 +82,15 @@ class Sources:
         """
         return _merged([tables for tables, _ in self._checked(())])
 
+    @property
+    def is_stored(self) -> bool:
+        """Whether the file is the `run.toml` of an earlier run."""
+        return self.file is not None and RUN_TABLE in read_tables(self.file)
+
+    def with_options(self, **options: Any) -> "Sources":
+        """Returns a copy with further options, which a command declares itself."""
+        return replace(self, options={**self.options, **options})
+
     def with_sites(self, paths: Sequence[PathLike]) -> "Sources":
         """Returns a copy whose `dataset` has one site for each of `paths`, if there are any."""
         for path in paths:
@@ -112,7 +121,7 @@ class Sources:
             hint = "leave one of the two out"
             message = f"image paths and `dataset={named[-1]}` cannot both be given"
             raise ConfigError(message=message, at="dataset", hint=hint)
-        return replace(self, options={**self.options, "dataset": dataset})
+        return self.with_options(dataset=dataset)
 
     def unread(self, config: RunConfig, clock: "Clock | None" = None) -> str:
         """Returns a line that names the given settings that have no effect; empty if none.
@@ -167,7 +176,7 @@ class Sources:
             try:
                 config_from(tables, at=at)  # each alone first, so that an error names its source
             except ConfigError as error:
-                raise _naming_option(error) from None
+                raise _at_option(error) from None
             _check_one_length(tables, at)
         typed = merge(*(tables for tables, at in self._typed if at != "environment"))
         _check_one_length(typed, "options")
@@ -190,6 +199,14 @@ def _with_checkpoint(tables: Mapping[str, Any]) -> Mapping[str, Any]:
     return {**tables, "start_from": str(run.file(taken(run, None).node))}
 
 
+def _at_option(error: ConfigError) -> ConfigError:
+    """Places an error in the source `options` at the options that were typed."""
+    source, _, keys = error.at.partition("options: ")
+    if source or not keys:
+        return error
+    return error.changed(at=", ".join(f"--{key}" for key in keys.replace("_", "-").split(", ")))
+
+
 def _check_one_length(tables: Mapping[str, Any], at: str) -> None:
     if all(tables.get(key) is not None for key in _LENGTHS):
         raise ConfigError(
@@ -197,15 +214,6 @@ def _check_one_length(tables: Mapping[str, Any], at: str) -> None:
             at="--minutes" if at == "options" else f"{at}: minutes",
             hint="leave one of the two out",
         )
-
-
-def _naming_option(error: ConfigError) -> ConfigError:
-    """Rewrites an error's location as the typed option: `options: batch_size` to `--batch-size`."""
-    source, _, keys = error.at.partition("options: ")
-    if source or not keys:
-        return error
-    at = ", ".join(f"--{key}" for key in keys.replace("_", "-").split(", "))
-    return error.changed(at=at)
 
 
 def _merged(layers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:

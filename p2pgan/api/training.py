@@ -2,22 +2,19 @@
 
 import time
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Final, Unpack
 
 from p2pgan.api.arguments import read_arguments, with_settings
-from p2pgan.api.briefing import is_instant, survey_run
-from p2pgan.api.paths import PathLike, absolute, data_dir, temporary
-from p2pgan.api.planning import plan_run
+from p2pgan.api.paths import PathLike, absolute, temporary
+from p2pgan.api.planning import Request, plan_run
 from p2pgan.api.progress import stderr_lines
 from p2pgan.api.remarks import only_warnings, warn
-from p2pgan.api.resuming import Resumed, resumed
+from p2pgan.api.resuming import resumed
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
 from p2pgan.api.sources import Sources
-from p2pgan.api.starting import run_lockstep, with_warnings
-from p2pgan.api.time_limit import check_open_length
+from p2pgan.api.starting import simulated, with_warnings
 from p2pgan.api.tracking import Tracking
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
@@ -25,15 +22,15 @@ from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
 from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.prepare import prepare_all
 from p2pgan.protocol.stopping import Chore
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results import saved, sheets
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.lockstep.time_limit import WallLimit
 from p2pgan.system.signals import deferred_sigterm
 
-_MINUTES: Final = 10.0
+LENGTH: Final = ({"minutes": 10.0}, "train")
+"""How long it trains, unless the user gives a length."""
+
 _PREVIEW_EVERY_S: Final = 30.0
 _PREVIEW_SHARE: Final = 0.02
 """Previews come less often if they would take more than this share of the time."""
@@ -66,13 +63,12 @@ def train(
     new, old = (None if path is None else absolute(path) for path in (out, resume))
     with deferred_sigterm():
         place = new or (None if old else temporary("train"))
-        directory = train_sites(sources, None, place, old, is_shown=progress)
+        directory = train_sites(sources, place, old, is_shown=progress)
     return with_warnings(Run(saved.Run.open(directory.path)), stderr_lines() if progress else warn)
 
 
 def train_sites(
     sources: Sources,
-    minutes: float | None,
     out: Path | None,
     resume: Path | None,
     tracking: Tracking | None = None,
@@ -81,11 +77,9 @@ def train_sites(
 ) -> RunDirectory:
     """Runs `p2pgan train`: simulates one node per site, and returns the run directory.
 
-    With `minutes`, the number of rounds is fitted to that time. `resume` is a run to continue. At
-    the end, a picture of real and generated images is saved.
+    `resume` is a run to continue. At the end, a picture of real and generated images is saved.
     """
     start_s = time.monotonic()
-    sources = replace(sources, options={**sources.options, "minutes": minutes})
     say = stderr_lines() if is_shown else only_warnings
     place: Path | RunDirectory | None = out
     if resume:
@@ -94,21 +88,17 @@ def train_sites(
         if old.is_over:
             say("the run has finished; `--minutes M` trains it for M minutes more")
             return old.directory
-        (experiment, minutes), place = _continued(old, say, start_s), old.directory
+        _check_generates(old.config)
+        start, place = old.start("lockstep", say, start_s), old.directory
     else:
-        _check_trains_images(sources.config())
-        remark, usual = say if is_shown else warn, ({"minutes": _MINUTES}, "train")
-        start, minutes = plan_run(sources, "lockstep", remark, say, usual, start_s=start_s)
-        experiment = prepare_all(start, data_dir())
-    previews, limit = _Previews(say), WallLimit(minutes or 0, start_s)
-
-    def watch(simulation: Simulation) -> None:
-        previews.after_round(simulation)
-        limit.after_round(simulation)
-
-    finished = run_lockstep(experiment, place, tracking, is_shown, watch=watch)
+        request = Request.of(sources, "lockstep", LENGTH)
+        _check_trains_images(request.config)
+        start = plan_run(request, say if is_shown else warn, say, start_s)
+    assert isinstance(start.plan, Experiment)
+    previews = _Previews(say)
+    finished = simulated(start, place, tracking, is_shown, watch=previews.after_round)
     previews.draw()
-    sheets.draw_comparison(experiment, finished.directory)
+    sheets.draw_comparison(start.plan, finished.directory)
     return finished.directory
 
 
@@ -123,19 +113,6 @@ def _check_generates(config: RunConfig) -> None:
     if is_single(config.model):
         hint = "use `p2pgan simulate` to train a model that generates no images"
         raise ConfigError(expected="a GAN", got=f"`{config.model}`", at="model", hint=hint)
-
-
-def _continued(old: Resumed, say: Say, start_s: float) -> tuple[Experiment, float | None]:
-    """Prepares a stored run, and returns it with its time limit, of which `say` is told."""
-    config = old.config
-    _check_generates(config)
-    if not old.minutes or is_instant(config):
-        return survey_run(config, say).experiment, None
-    check_open_length(config)
-    forecast = survey_run(config, say)
-    for line in forecast.lines_in(old.minutes, config.iterations, time.monotonic() - start_s):
-        say(line)
-    return forecast.experiment, old.minutes
 
 
 class _Previews:

@@ -33,7 +33,6 @@ from p2pgan.cli import (
     train,
     up,
 )
-from p2pgan.cli.advice import for_command
 from p2pgan.cli.completion import rejoined
 from p2pgan.cli.group import group
 from p2pgan.cli.terminal import say
@@ -124,14 +123,6 @@ def _takes_bytes(stream: object) -> bool:
     return isinstance(getattr(buffer, "raw", buffer), io.FileIO)
 
 
-def _command_of(words: list[str]) -> Any:
-    """Returns the command that a command line calls."""
-    command: Any = typer.main.get_command(app)
-    for word in words:
-        command = getattr(command, "commands", {}).get(word, command)
-    return command
-
-
 def _run() -> None:
     """Runs the command. Running out of memory becomes a `P2PGanError`."""
     try:
@@ -159,7 +150,7 @@ def main() -> None:
     except P2PGanError as error:
         if isinstance(error, CheckFailed):
             say(error.story)
-        say(for_command(_command_of(sys.argv[1:]), f"p2pgan: {error}"))
+        say(f"p2pgan: {error}")
         sys.exit(EXIT_FAILED)
     except UnicodeEncodeError as error:
         say(

@@ -4,7 +4,6 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
@@ -55,7 +54,7 @@ SbatchOption = Annotated[
 ]
 
 
-@with_sources("algorithm", "nodes", "minutes", "overlay")
+@with_sources("algorithm")
 def compare(
     sources: Sources,
     recipe: RecipeArgument = None,
@@ -149,7 +148,7 @@ def compare(
     if len(overlays := _overlays(overlay)) > 1:
         vary.append(f"overlay={';'.join(overlays)}")
     elif overlays:
-        sources = replace(sources, options={**sources.options, "overlay": overlay})
+        sources = sources.with_options(overlay=overlay)
     axes: Axes = (algorithms, nodes, seeds, vary)
     if draw_only:
         _check_nothing_said(sources, (*axes, track, cluster, data, minutes is not None, clock))

@@ -1,12 +1,10 @@
 """`p2pgan config`: the settings, with their defaults and meanings."""
 
-import os
 import textwrap
 from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from itertools import groupby
-from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 from msgspec.structs import replace
@@ -14,11 +12,14 @@ from msgspec.structs import replace
 from p2pgan.api.paths import PathLike
 from p2pgan.api.sources import Sources
 from p2pgan.cli.completion import built_in, values
-from p2pgan.cli.options import DataOption, JsonOption
+from p2pgan.cli.options import DataOption, JsonOption, with_sources
 from p2pgan.cli.terminal import print_columns, print_json, say
 from p2pgan.config.reference import Setting, settings, table_meanings
 from p2pgan.config.toml import keys, unknown_key
 from p2pgan.errors import ConfigError
+
+if TYPE_CHECKING:
+    from p2pgan.plan.components import Clock
 
 
 class _Command(StrEnum):
@@ -31,7 +32,9 @@ class _Command(StrEnum):
     node = "node"
 
 
+@with_sources()
 def config(
+    sources: Sources,
     word: Annotated[
         str | None,
         typer.Argument(
@@ -40,22 +43,18 @@ def config(
             autocompletion=keys,
         ),
     ] = None,
+    *,
     toml: Annotated[
         bool, typer.Option("--toml", help="Print a commented file to edit for --config.")
     ] = False,
     as_json: JsonOption = False,
-    *,
     meanings: Annotated[
         bool, typer.Option("--meanings", help="List every setting with its meaning.")
     ] = False,
     data: DataOption = None,
-    dataset: Annotated[str | None, typer.Option(help="The data set, as in `simulate`.")] = None,
-    algorithm: Annotated[str | None, typer.Option(help="The algorithm, as in `simulate`.")] = None,
-    model: Annotated[str | None, typer.Option(help="The model, as in `simulate`.")] = None,
-    file: Annotated[Path | None, typer.Option("--config", help="A TOML file of settings.")] = None,
-    assignments: Annotated[
-        list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Any other setting.")
-    ] = None,
+    clock: Annotated[
+        Literal["lockstep", "virtual"], typer.Option(help="As for `simulate`.")
+    ] = "lockstep",
     command: Annotated[
         _Command | None,
         typer.Option("--for", help="The command whose settings to show.  [default: simulate]"),
@@ -67,7 +66,7 @@ def config(
     options. The column "plain" shows the untuned defaults, which `--set defaults=plain` selects.
     KEY also shows why a run gets its value. For `node`, the first --data is that node's, and the
     others are those of the other nodes.
-    A run with a time limit measures its speed first, and may then take a smaller batch.
+    With a time limit it measures the speed as a run does, so the iterations vary a little.
 
     Example: p2pgan config train --data ./north --data ./south
     """
@@ -75,9 +74,7 @@ def config(
     if len(chosen := [form for form, is_chosen in forms.items() if is_chosen]) > 1:
         raise ConfigError(message=f"{' and '.join(chosen)} cannot be combined", at="p2pgan config")
     shown = described_settings() if word is None else _matching(word)
-    options = {"dataset": dataset, "algorithm": algorithm, "model": model}
-    sources = Sources(options, file, assignments or (), os.environ)
-    changed, reasons = _of_new_run(sources, data or [], command or _Command.simulate)
+    changed, reasons = _of_new_run(sources, data or [], command or _Command.simulate, clock)
     shown = [
         replace(one, value=changed.get(one.key, one.default), reason=reasons.get(one.key, ""))
         for one in shown
@@ -111,17 +108,17 @@ def config(
 
 
 def _of_new_run(
-    sources: Sources, data: Sequence[PathLike], command: _Command
+    sources: Sources, data: Sequence[PathLike], command: _Command, clock: "Clock"
 ) -> tuple[dict[str, Any], dict[str, str]]:
     """Returns the values that `command` would give a new run, and the reasons for them, by key.
 
     Without any options they come from a pregenerated file, which avoids importing PyTorch.
     """
-    if command is _Command.simulate and not (data or sources.given()):
+    if command is _Command.simulate and clock == "lockstep" and not (data or sources.given()):
         return dict(built_in()["new run"]), dict(built_in()["reasons"])
     from p2pgan.api.new_settings import settings_of_new_run
 
-    return settings_of_new_run(sources, command.value, data, say)
+    return settings_of_new_run(sources, command.value, data, say, clock)
 
 
 def _shortened(text: str, width: int) -> str | None:

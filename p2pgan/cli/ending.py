@@ -52,7 +52,6 @@ def print_ending(
 ) -> None:
     """Prints the result of a run, which `command` has trained, in a few lines or as JSON."""
     from p2pgan.results.saved import Run
-    from p2pgan.text.advice import reworded
     from p2pgan.views.terminal.result import ending_lines
 
     if with_pictures:
@@ -61,7 +60,7 @@ def print_ending(
         print_json(summary)
     else:
         for line in ending_lines(directory, summary, _following(directory, summary, command)):
-            typer.echo(printable(reworded(line)))
+            typer.echo(printable(line))
 
 
 def _following(directory: "RunDirectory", summary: Mapping[str, Any], command: str) -> str:

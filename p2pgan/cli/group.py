@@ -1,17 +1,15 @@
 """Builds command groups with help in sections and uniform errors for bad options and values."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from typing import Any
 
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from p2pgan.cli.advice import for_command
 from p2pgan.cli.completion import ABOUT, values
-from p2pgan.errors import ConfigError, nearest
-from p2pgan.text.advice import REWORDING
+from p2pgan.errors import OPTION_KEYS, ConfigError, nearest
 from p2pgan.text.numbers import GROUPED, ambiguous
 
 _MISTAKEN = {
@@ -88,12 +86,11 @@ class CommandGroup(TyperGroup):
         name, command, words = super().resolve_command(ctx, args)
         if command is None or ctx.resilient_parsing:
             return name, command, words
-        ctx.call_on_close(partial(REWORDING.reset, REWORDING.set(partial(for_command, command))))
         options: dict[str, Any] = {flag: one for one in command.params for flag in one.opts}
         flags, own = [word.partition("=")[0] for word in words], type(ctx)(command, ctx, name)
         for flag in flags:
-            if flag in _MISTAKEN and flag not in options and {"--set", "-i"} <= options.keys():
-                own.fail(f"No such option: {flag} (hint: {_MISTAKEN[flag]})")
+            if flag not in options and (hint := _instead_of(flag, command, options)):
+                own.fail(f"No such option: {flag} (hint: {hint})")
         if flags.count("--labels") > 1:
             own.fail(
                 "--labels takes one table (hint: start each row's path with its site's folder, or "
@@ -119,6 +116,18 @@ class CommandGroup(TyperGroup):
         for title, rows in sections.items():
             with formatter.section(title):
                 formatter.write_dl(rows)
+
+
+def _instead_of(flag: str, command: Any, offered: Collection[str]) -> str:
+    """Returns a hint for an option that `command` lacks, if other commands or tools have it."""
+    if isinstance(command, TyperGroup):
+        return ""
+    if flag in _MISTAKEN and {"--set", "-i"} <= {*offered}:
+        return _MISTAKEN[flag]
+    if flag in OPTION_KEYS and "--set" in offered:
+        return f"use `--set {OPTION_KEYS[flag]}=VALUE`"
+    is_of_runs = flag in OPTION_KEYS or flag == "--set"
+    return "give it to the command that starts a run" if is_of_runs else ""
 
 
 def _value_name(parameter: Any, context: Any) -> str:

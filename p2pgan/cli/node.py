@@ -1,6 +1,5 @@
 """`p2pgan node start`, which runs a daemon, and the list of the other `node` commands."""
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -39,7 +38,7 @@ AddressOption = Annotated[
 
 
 @app.command()
-@with_sources("overlay", "keys", "algorithm")
+@with_sources()
 def start(
     sources: Sources,
     *,
@@ -145,8 +144,7 @@ def start(
 
     Example: p2pgan node start --join tcp://10.0.0.3:5550 --keys keys --data ./scans
     """
-    own = {"overlay": overlay, "keys": keys, "algorithm": algorithm}
-    sources = replace(sources, options={**sources.options, **own})
+    sources = sources.with_options(overlay=overlay, keys=keys, algorithm=algorithm)
     options = NodeOptions(id, role, address, advertise, run, out, resume, http, insecure, data)
     with ended_by_interrupt():  # until the node's loop takes over
         options.check_places(join)

@@ -4,12 +4,13 @@ A command decorated with `with_sources` gets them, with `--config`, `--set` and 
 one `Sources`.
 """
 
+import copy
 import functools
 import inspect
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, get_args
 
 import typer
 
@@ -150,21 +151,30 @@ TrackOption = Annotated[
 ]
 
 
-def with_sources(*left_out: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
+def with_sources(*hidden: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Returns a decorator that adds the standard training options, such as `--nodes`, to a command.
 
     The command's first argument is then a `Sources`: the options, configuration file and
-    environment variables as the user gave them, not yet merged.
+    environment variables as the user gave them, not yet merged. It takes all these options, so that
+    any message can advise them, but may declare some itself.
 
     Args:
-        left_out: keys of `RUN_OPTIONS` that the command omits or declares itself.
+        hidden: keys of `RUN_OPTIONS` that its help leaves out.
     """
-    options = {key: option for key, option in RUN_OPTIONS.items() if key not in left_out}
+    options = {key: _hidden(one) if key in hidden else one for key, one in RUN_OPTIONS.items()}
     return functools.partial(_with_sources, options)
+
+
+def _hidden(annotation: Any) -> Any:
+    kind, option = get_args(annotation)
+    option = copy.copy(option)
+    option.hidden = True
+    return Annotated[kind, option]
 
 
 def _with_sources(options: Mapping[str, Any], command: Callable[..., None]) -> Callable[..., None]:
     own = list(inspect.signature(command, eval_str=True).parameters.values())[1:]
+    options = {key: one for key, one in options.items() if all(key != p.name for p in own)}
 
     @functools.wraps(command)
     def wrapped(**arguments: Any) -> None:

@@ -1,10 +1,10 @@
 """`p2pgan simulate`: an overlay of nodes in lockstep, or in virtual time, each at its own pace."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Final, Literal, NamedTuple
 
 import typer
 
@@ -28,9 +28,9 @@ from p2pgan.config.toml import keys_without_code, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
 
 if TYPE_CHECKING:
+    from p2pgan.api.planning import Start
     from p2pgan.api.resuming import Resumed
     from p2pgan.api.tracking import Tracking
-    from p2pgan.plan.experiment import Experiment
     from p2pgan.record.rundir import RunDirectory
     from p2pgan.sim.parallel.ranks import Place
 
@@ -84,10 +84,14 @@ def simulate(
     if list_:
         print_recipes(as_json=json)
         return
+    from p2pgan.api.planning import Request, plan_run
     from p2pgan.api.tracking import Tracking
+    from p2pgan.plan.images import unheard
 
     sources, place = sources.with_data(data or ()), place_from(os.environ)
-    tracking = Tracking(track if place is None or place.rank == 0 else None, "--track", resume)
+    is_first = place is None or place.rank == 0
+    tracking = Tracking(track if is_first else None, "--track", resume)
+    output = _Output(tracking, json, pictures)
     if resume is not None:
         from p2pgan.api.resuming import resumed
 
@@ -96,33 +100,32 @@ def simulate(
                 message="`--resume` cannot be combined with `--replay` or `--train`", at="--resume"
             )
         run = resumed(resume, sources.given(), out=out, recipe=recipe, wanted_clock=clock)
-        with tracking:
-            _resume(run, place, tracking, json=json, pictures=pictures)
+        _resume(run, place, output)
         return
     if replay is not None or clock == "virtual":
         _check_one_process(place)
     if replay is not None:
-        _check_alone(sources, recipe, train)
         from p2pgan.cli.virtual import replay_virtual
 
+        _check_alone(sources, recipe, train)
         with tracking:
             replay_virtual(replay, out, as_json=json, tracking=tracking)
         return
-    from p2pgan.api.planning import plan_run
-    from p2pgan.plan.images import unheard
-
-    sources, layers = _with_train(sources, clock, train), recipe_layers(recipe)
-    if place is None or place.rank == 0:
-        start, minutes = plan_run(sources, "torchrun" if place else clock, say, say, *layers)
-    else:
-        start, minutes = plan_run(sources, "torchrun", unheard, None, *layers)
-    with tracking:
-        _play(start, clock, out, place, tracking, minutes=minutes, json=json, pictures=pictures)
+    sources = _with_train(sources, clock, train)
+    request = Request.of(sources, "torchrun" if place else clock, *recipe_layers(recipe))
+    told = (say, say) if is_first else (unheard, None)
+    _play(lambda: plan_run(request, *told), request.config, out, place, output)
 
 
-def _resume(
-    run: "Resumed", place: "Place | None", tracking: "Tracking", *, json: bool, pictures: bool
-) -> None:
+class _Output(NamedTuple):
+    """Where a simulation reports while it runs, and what it leaves at its end."""
+
+    tracking: "Tracking"
+    as_json: bool
+    with_pictures: bool
+
+
+def _resume(run: "Resumed", place: "Place | None", output: _Output) -> None:
     from p2pgan.api.time_limit import no_common_clock
 
     if run.minutes and place is not None:
@@ -134,56 +137,40 @@ def _resume(
         for note in run.notes:
             say(note)
     if not run.is_over:
-        _play(
-            run.config,
-            run.clock,
-            run.directory,
-            place,
-            tracking,
-            minutes=run.minutes,
-            json=json,
-            pictures=pictures,
-        )
+        clock: Final = "torchrun" if place else run.clock
+        _play(lambda: run.start(clock), run.config, run.directory, place, output)
         return
     summary = run.directory.read_summary()
     if is_first:
-        print_ending(run.directory, summary, "simulate", as_json=json)
+        print_ending(run.directory, summary, "simulate", as_json=output.as_json)
     exit_unless_well(summary)
 
 
 def _play(
-    config: "RunConfig | Experiment",
-    clock: str,
+    planned: "Callable[[], Start]",
+    config: RunConfig,
     out: "Path | RunDirectory | None",
     place: "Place | None",
-    tracking: "Tracking",
-    *,
-    minutes: float | None,
-    json: bool,
-    pictures: bool,
+    output: _Output,
 ) -> None:
-    if clock == "virtual":
-        from p2pgan.cli.virtual import run_virtual
-
-        run_virtual(config, out, as_json=json, with_pictures=pictures, tracking=tracking)
-        return
-    from p2pgan.api.starting import run_lockstep
-    from p2pgan.api.time_limit import keeping_time
+    """Plans and runs a simulation. A process of `torchrun` must have its device before it plans."""
+    from p2pgan.api.starting import simulated
     from p2pgan.sim.parallel.ranks import joined
 
-    settings = config if isinstance(config, RunConfig) else config.config
-    watch = keeping_time(config, minutes)
-    with joined(place, settings.device, settings.engine.rank_timeout_s) as ranks:
+    with joined(place, config.device, config.engine.rank_timeout_s) as ranks:
         try:
-            with second_interrupt_exits("simulate"):
-                finished = run_lockstep(config, out, tracking, ranks.is_first, ranks, watch)
+            start = ranks.everywhere(planned)
+            with output.tracking, second_interrupt_exits("simulate"):
+                finished = simulated(start, out, output.tracking, ranks.is_first, ranks)
         except P2PGanError as error:
             if ranks.is_first or isinstance(error, RankLostError):
                 raise
             raise typer.Exit(1) from None  # the first process reports the shared error
         directory, summary = finished.directory, finished.summary
         if ranks.is_first:
-            print_ending(directory, summary, "simulate", as_json=json, with_pictures=pictures)
+            pictures = output.with_pictures and config.virtual.train == "networks"
+            as_json = output.as_json
+            print_ending(directory, summary, "simulate", as_json=as_json, with_pictures=pictures)
         # If a process exited early, `torchrun` would kill the one that is still drawing.
         ranks.agree(False)
     exit_unless_well(summary)

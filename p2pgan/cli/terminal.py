@@ -10,7 +10,6 @@ import msgspec
 import typer
 
 from p2pgan.record.order import RecordClock
-from p2pgan.text.advice import reworded
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
@@ -31,7 +30,7 @@ STYLES: Final[dict["Weight", str]] = {
 
 def say(line: str) -> None:
     """Prints a line on stderr, where it does not mix with a command's results."""
-    typer.echo(reworded(line), err=True)
+    typer.echo(line, err=True)
 
 
 def print_json(document: Any) -> None:

@@ -1,6 +1,5 @@
 """`p2pgan train`: trains one generator on the images of one or more sites."""
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -19,7 +18,7 @@ from p2pgan.cli.options import (
 from p2pgan.cli.runs import run_option
 
 _OFFERED = {"algorithm", "seed", "device", "start_from", "model", "labels", "masks"}
-"""The shared options that `train` offers. `--set` reaches all other settings."""
+"""The shared options that the help of `train` lists."""
 
 
 @with_sources(*RUN_OPTIONS.keys() - _OFFERED)
@@ -62,10 +61,10 @@ def train(
     from p2pgan.api.tracking import Tracking
     from p2pgan.api.training import train_sites
 
-    options = {**sources.options, "size": size, "iterations": iterations}
-    sources = replace(sources, options=options).with_sites(paths or ())
+    sources = sources.with_options(size=size, iterations=iterations, minutes=minutes)
+    sources = sources.with_sites(paths or ())
     with Tracking(track, "--track", resume) as tracking, second_interrupt_exits("train"):
-        directory = train_sites(sources, minutes, out, resume, tracking)
+        directory = train_sites(sources, out, resume, tracking)
     summary = directory.read_summary()
     print_ending(directory, summary, "train", as_json=json)
     exit_unless_well(summary)

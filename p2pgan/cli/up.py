@@ -103,10 +103,13 @@ def _config_and_directory(
         RecordError: if `resume` is not a run directory.
     """
     if resume is None:
-        from p2pgan.api.planning import plan_run
+        from p2pgan.api.planning import Request, plan_run
         from p2pgan.cli.terminal import say
+        from p2pgan.plan.experiment import Experiment
 
-        return plan_run(sources, "daemons", say, say).start, None
+        plan = plan_run(Request.of(sources, "daemons"), say, say).plan
+        assert isinstance(plan, Experiment)
+        return plan, None
     from p2pgan.daemon.up.supervisor import config_of
     from p2pgan.record.rundir import RunDirectory
 

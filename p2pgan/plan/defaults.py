@@ -1,7 +1,7 @@
 """The best known settings, for the keys that the user of a new run does not set.
 
 `RunConfig` has the plain defaults, which follow the thesis and which recipes use. The rows of
-`TABLE` override them before a run begins, `_resolver.py` applies the rows, and `run.toml` stores
+`TABLE` override them before a run begins, `resolver.py` applies the rows, and `run.toml` stores
 the result. `docs/reference/defaults.md` is generated from the table.
 """
 
@@ -57,6 +57,9 @@ OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
 SINGLE: Final = {"train.beta1": 0.9, "score.samples": 10_000}
 """The defaults for a single (non-GAN) network."""
 
+
+ONE_MACHINE: Final = {"membership.preset": "local"}
+"""The failure detection of daemons that all run on this machine."""
 
 SAMPLED_NODES: Final = 32
 """Nodes that save samples: as many as the dashboard shows."""
@@ -208,12 +211,6 @@ def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
     fields = msgspec.structs.asdict(config).items()
     kept = {name: one for name, one in fields if isinstance(one, Table) and name not in changes}
     return config_from(merge(to_tables(config) | kept, changes), at="defaults")
-
-
-def on_one_machine(config: RunConfig) -> RunConfig:
-    """Returns `config` with failure detection tuned for one machine, unless a preset was chosen."""
-    is_chosen = config.membership.preset != "auto"
-    return config if is_chosen else with_settings(config, {"membership.preset": "local"})
 
 
 def is_built_in(config: RunConfig) -> bool:

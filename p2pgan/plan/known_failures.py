@@ -54,18 +54,20 @@ def failure_warning(plan: Experiment, asked: RunConfig, clock: Clock) -> str:
     `asked` has the settings before the defaults, since a remedy gets its own.
     """
     config, data = plan.config, plan.dataset
-    if not is_at_risk(config):
+    if not (is_at_risk(config) and plan.shards):
         return ""
     counts = [np.bincount(data.labels[own], minlength=data.classes) for own in plan.shards.values()]
     if class_skew(np.array(counts)) <= SKEW_MAX:
         return ""
     asked = replace(asked, model=config.model)
     names = [
-        f"`--set algorithm={name}`"
+        f"`{name}`"
         for name in _REMEDIES
         if not conflicts(replace(asked, algorithm=name), clock, ALGORITHMS[name])
     ]
-    remedy = f"use {' or '.join(names)}" if names else "see `docs/methods/algorithms.md`"
+    remedy = (
+        f"use the algorithm {' or '.join(names)}" if names else "see `docs/methods/algorithms.md`"
+    )
     return (
         f"warning: this run will probably fail: its nodes hold very different classes, and "
         f"`{config.algorithm}` cannot average `{config.model}` over such nodes; {remedy}"

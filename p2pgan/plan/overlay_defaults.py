@@ -20,7 +20,6 @@ from p2pgan.overlay.properties import (
     unread_attributes,
 )
 from p2pgan.overlay.resolve import is_family
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.systems import system_of
 from p2pgan.text.wording import names_text
 
@@ -34,8 +33,8 @@ _SET_BY_PRESET: Final = {
 }
 
 
-def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say) -> RunConfig:
-    """Returns `config` with the overlay's properties for the keys that are not in `given`.
+def overlay_properties(config: RunConfig, given: Collection[str], say: Say) -> dict[str, Any]:
+    """Returns the overlay's properties as values for the keys that are not in `given`.
 
     `say` is told of the properties that the run leaves out although no setting replaces them.
 
@@ -43,7 +42,7 @@ def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say)
         OverlayError: if the overlay cannot be read, or a property that the run uses is invalid.
     """
     if is_family(config.overlay):
-        return config
+        return {}
     unset = {key for key in _KEYS if value_of(config, key) == value_of(RunConfig(), key)}
     unset -= {*given, *_SET_BY_PRESET[config.virtual.preset]}
     system = system_of(config)
@@ -73,7 +72,7 @@ def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say)
             f"warning: the simulated links ignore the overlay's {names_text(unread)}; they read "
             "names with a unit, such as `latency_ms`, `rtt_ms`, `bandwidth_mbps` and `loss_percent`"
         )
-    return with_settings(config, taken)
+    return taken
 
 
 def _settings_of(overlay: Overlay, unset: Collection[str]) -> dict[str, Any]:

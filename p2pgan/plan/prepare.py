@@ -303,18 +303,13 @@ def _check_room(pair: Model, nodes: int, chosen: Algorithm) -> None:
 
 
 def prepare_all(
-    config: RunConfig | Experiment, data_dir: Path, say: Say = unheard, clock: Clock | None = None
+    config: RunConfig, data_dir: Path, say: Say = unheard, clock: Clock | None = None
 ) -> Experiment:
     """Builds the experiment like `prepare`, for a run with all nodes on this machine.
-
-    A run that is prepared already is only checked against the `clock`.
 
     Raises:
         ConfigError: also for `data` with several nodes, which would all train on the same images.
     """
-    if isinstance(config, Experiment):
-        compatibility.check(config.config, clock, config.algorithm)
-        return config
     experiment = prepare(config, data_dir, say, clock=clock)
     if config.data is not None and len(experiment.nodes) > 1:
         raise ConfigError(

@@ -90,7 +90,7 @@ class Resolved:
 
     @property
     def notes(self) -> list[str]:
-        """A line on the settings for whose sake the nodes push, if they could meet in pairs."""
+        """A line on the settings that keep nodes from meeting in pairs, if they otherwise would."""
         config = self.config
         if config.defaults == "plain" or "pushes" not in self.run.traits:
             return []
@@ -102,7 +102,7 @@ class Resolved:
         keys = {"exchange.draw"} if is_chosen else keys - {"exchange.draw"}
         if not (names := ", ".join(f"`{key}`" for key in sorted(keys))):
             return []
-        return [f"note: because of {names}, nodes push their networks"]
+        return [f"note: because of {names}, nodes do not exchange their networks in pairs"]
 
     def open(self, values: Mapping[str, Any]) -> dict[str, Any]:
         """Returns those of `values` whose keys neither the user nor an earlier default has set."""
@@ -111,7 +111,10 @@ class Resolved:
 
     def take(self, values: Mapping[str, Any], why: str) -> None:
         """Sets those of `values` whose keys are open."""
-        values = self.open(values)
+        self.override(self.open(values), why)
+
+    def override(self, values: Mapping[str, Any], why: str) -> None:
+        """Sets `values`, whatever their keys have had."""
         self.run = replace(self.run, config=with_settings(self.config, values))
         self.values |= values
         self.reasons |= dict.fromkeys(values, why)
@@ -511,6 +514,4 @@ def _add_classes(resolved: Resolved) -> None:
     elif renames_classes(config, earlier.classes, found):
         return
     classes = with_new_classes(config, earlier.classes, found)
-    resolved.run = replace(run, config=with_settings(config, {"classes": classes}))
-    resolved.values["classes"] = classes
-    resolved.reasons["classes"] = "those of `--from` come first, and then any new ones"
+    resolved.override({"classes": classes}, "those of `--from` come first, and then any new ones")

@@ -8,9 +8,9 @@ import pytest
 from p2pgan.api.audit import audit
 from p2pgan.api.evaluation import Evaluation
 from p2pgan.api.generators import choose
-from p2pgan.api.planning import new_config
+from p2pgan.api.planning import Request, plan_run
 from p2pgan.api.sources import Sources
-from p2pgan.api.starting import run_lockstep
+from p2pgan.api.starting import simulated
 from p2pgan.results import saved
 from p2pgan.results.evaluation import Worth
 
@@ -30,8 +30,8 @@ def report(tmp_path_factory):
         y = np.array([0] * 70 + [1] * rare)
         np.savez(folder / name, x_test=x[:30], y_test=y[:30], x_train=x[30:], y_train=y[30:])
     sources = Sources({}, None, SETTINGS, {}).with_sites([folder / "a.npz", folder / "b.npz"])
-    config = new_config(sources.config(), sources, "lockstep", print)
-    run = saved.Run.open(run_lockstep(config, folder / "run", None, False).directory.path)
+    start = plan_run(Request.of(sources, "lockstep"), print)
+    run = saved.Run.open(simulated(start, folder / "run", None, False).directory.path)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Worth, "of", lambda *_: None)  # its classifiers are slow
         audit(Evaluation(run, choose(run, "0", everybody=False), 64, None), folder / "a.html")

@@ -54,7 +54,7 @@ def begun(tmp_path, monkeypatch):
         assert configs, result.exception
         return configs[0]
 
-    for module in ("training", "time_limit"):
+    for module in ("training", "briefing"):
         monkeypatch.setattr(f"p2pgan.api.{module}.time", SimpleNamespace(monotonic=lambda: 0.0))
     monkeypatch.setattr(Forecast, "of", forecast)
     monkeypatch.setattr(Simulation, "__init__", begin)
@@ -130,7 +130,7 @@ def test_the_start_and_the_end_of_a_run_count_toward_its_time(
 ):
     def said(minutes):
         clock = SimpleNamespace(monotonic=lambda: spent_s)
-        monkeypatch.setattr("p2pgan.api.time_limit.time", clock)
+        monkeypatch.setattr("p2pgan.api.briefing.time", clock)
         begun(f"train north --minutes {minutes} --set batch_size=24 --set score.samples=100")
         return begun.output
 
@@ -143,6 +143,6 @@ def test_the_start_and_the_end_of_a_run_count_toward_its_time(
 
 def test_a_smaller_size_is_not_advised_in_virtual_time(begun):
     config, said = with_settings(begun("train north -i 2"), {"minutes": 0.001}), []
-    brief(config, said.append, is_virtual=True)
+    brief(prepare(config, Path()), said.append, is_virtual=True)
     assert "too short" in said[-1]
     assert "--size" not in said[-1]

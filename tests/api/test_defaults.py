@@ -1,8 +1,10 @@
 """New runs get the tuned defaults, and never a weaker model unasked."""
 
+import dataclasses
+
 import pytest
 
-from p2pgan.api.planning import resolved
+from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.comparison.recipes import names, recipe
 from p2pgan.config.run import RunConfig
@@ -15,7 +17,9 @@ NOTHING = Sources({})
 
 
 def tuned(config, sources=NOTHING):
-    return resolved(config, sources, "all nodes", print).config
+    return choose_settings(
+        dataclasses.replace(Request.of(sources, "lockstep"), config=config), print
+    ).config
 
 
 def test_a_stored_run_as_a_file_of_settings_is_the_same_run(tmp_path):

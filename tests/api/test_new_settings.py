@@ -1,7 +1,16 @@
 """The settings that each command would store for a new run."""
 
+import json
+from unittest.mock import Mock
+
+import numpy as np
+import pytest
+from typer.testing import CliRunner
+
 from p2pgan.api.new_settings import settings_of_new_run
 from p2pgan.api.sources import Sources
+from p2pgan.cli.app import app
+from p2pgan.config.toml import config_from, flat, read_settings
 
 
 def test_a_value_that_the_user_has_set_is_told_from_one_that_follows():
@@ -16,3 +25,63 @@ def test_only_a_comparison_measures_the_final_quality_for_its_own_sake():
     for command in ("simulate", "compare"):
         _, reasons = settings_of_new_run(Sources({}), command, (), print)
         assert ("a comparison" in reasons.get("score.final_samples", "")) == (command == "compare")
+
+
+CHOICES = {
+    "algorithm": ["gossip", "gossip-ind", "fl-gan", "md-gan", "ad-psgd"],
+    "nodes": [2, 3, 12],
+    "overlay": ["ring", "star"],
+    "partition": ["dirichlet:5", "iid"],
+    "batch_size": [4, 8],
+    "exchange_epochs": [0.5],
+    "train.loss": ["lsgan", "hinge"],
+    "train.proximal": [0.1],
+    "codec.format": ["int8"],
+    "defaults": ["plain"],
+    "seed": [1, 2],
+}
+RANDOM, ALONE = "--clock virtual --set virtual.preset=random", "--set daemon.wait_s=0"
+WAYS = {
+    "simulate": "",
+    f"simulate {RANDOM}": RANDOM,
+    "up": "--for up",
+    "compare --algorithms {algorithm} -n {nodes}": "--for compare",
+    f"node start --id 0 --address tcp://127.0.0.1:* {ALONE}": f"--for node {ALONE}",
+}
+"""Each command, and the words with which `config` shows its settings."""
+
+
+class BegunError(Exception):
+    """Ends a command once it has stored its settings."""
+
+
+@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("way", WAYS)
+def test_config_shows_what_would_run(way, seed, tmp_path, monkeypatch):
+    rng = np.random.default_rng([seed, len(way)])
+    chosen = {"algorithm": "gossip", "nodes": 3}
+    chosen |= {key: rng.choice(values) for key, values in CHOICES.items() if rng.random() < 0.4}
+    words = [word for key, value in chosen.items() for word in ("--set", f"{key}={value}")]
+    monkeypatch.setattr("p2pgan.api.node_plan.check_addresses", Mock())
+    for begins in (
+        "sim.lockstep.simulation.Simulation.__init__",
+        "sim.virtual.run.VirtualRun.__post_init__",
+        "daemon.up.processes.NodeProcesses.start",
+        "daemon.process.run_node",
+    ):
+        monkeypatch.setattr(f"p2pgan.{begins}", Mock(side_effect=BegunError))
+    shown = CliRunner().invoke(app, ["config", "--json", *WAYS[way].split(), *words])
+    run = CliRunner().invoke(app, [*way.format(**chosen).split(), *words, "--out", str(tmp_path)])
+    assert isinstance(run.exception, BegunError) != ("would be refused" in shown.stderr), run.output
+    for path in tmp_path.rglob("run.toml"):
+        stored = json.loads(json.dumps(flat(read_settings(path))))
+        stored.setdefault("score.scorer", config_from(read_settings(path), at="").scorer)
+        values = {one["key"]: one["value"] for one in json.loads(shown.stdout)}
+        assert values == {key: stored.get(key) for key in values}
+
+
+@pytest.mark.parametrize("key", ["privacy.noise", "privacy.epsilon", "coordinator.lose_every"])
+def test_a_run_that_must_know_its_iterations_takes_no_minutes(key):
+    said = []
+    settings_of_new_run(Sources({"minutes": 5}, None, [f"{key}=2"]), "simulate", (), said.append)
+    assert "fixed number of iterations" in said[-1]

@@ -19,6 +19,7 @@ from p2pgan.plan.start import versions
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual.replay import check_same
 from p2pgan.system.signals import Interrupt
+from tests.sites import write_shaded
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::UserWarning")]
 SCORE = {"samples": 20, "every": 0}
@@ -202,3 +203,16 @@ def test_daemons_do_not_resume_as_a_simulation(tmp_path):
     (tmp_path / "nodes/0/events.jsonl").write_text("{}\n")
     with pytest.raises(ConfigError, match="networked run"):
         reopened(tmp_path, {})
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::UserWarning")
+def test_a_run_whose_images_are_refused_today_is_not_advised_a_setting_that_it_keeps(tmp_path):
+    write_shaded(tmp_path / "few", "dark", count=6, side=8)
+    settings = {"iterations": 2, "batch_size": 2, "site": {"min_patients": 3}}
+    stored = RunDirectory(p2pgan.train(tmp_path / "few", progress=False, **settings).path)
+    stored.run_toml.write_text(stored.run_toml.read_text().replace("patients = 3", "patients = 9"))
+    with pytest.raises(
+        p2pgan.DataError, match=r"new run with `--from .*for that one .*min_patients="
+    ):
+        p2pgan.train(resume=stored.path, iterations=4, progress=False)

@@ -9,9 +9,9 @@ import torch
 from safetensors.torch import load_file
 
 import p2pgan
-from p2pgan.api.planning import new_config
+from p2pgan.api.planning import Request, plan_run
 from p2pgan.api.sources import Sources
-from p2pgan.api.starting import run_lockstep
+from p2pgan.api.starting import simulated
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.exports import PlainGenerator, encode
 from p2pgan.gan.joint.site_table import SiteTable
@@ -39,8 +39,8 @@ def sites(tmp_path_factory):
 
 def trained(sites, out, *more, watch=lambda simulation: None):
     sources = Sources({}, None, (*SETTINGS, *more), {}).with_sites(sites)
-    config = new_config(sources.config(), sources, "lockstep", print)
-    return saved.Run.open(run_lockstep(config, out, None, False, watch=watch).directory.path)
+    start = plan_run(Request.of(sources, "lockstep"), print)
+    return saved.Run.open(simulated(start, out, None, False, watch=watch).directory.path)
 
 
 def clocks(run, node):

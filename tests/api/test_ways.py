@@ -2,6 +2,7 @@
 
 import json
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from unittest.mock import patch
 
 import numpy as np
@@ -12,7 +13,7 @@ import p2pgan
 from p2pgan.api.comparing import Planner
 from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.api.node_plan import plan_node
-from p2pgan.api.planning import resolved
+from p2pgan.api.planning import Daemon, Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.comparison.directory import ComparisonDirectory
@@ -66,14 +67,15 @@ def assert_fits(name, kind):
 def test_the_model_fits_the_images(sites, way, algorithm, kind):
     sources = Sources({"algorithm": algorithm})
     if way == "all nodes":
-        sources = sources.with_sites(sites[kind])
+        request = Request.of(sources.with_sites(sites[kind]), "lockstep")
     else:
         sources = Sources({"algorithm": algorithm, "data": str(sites[kind][0]), "nodes": 2})
+        request = replace(Request.of(sources, "daemons"), daemon=Daemon("0"))
     if algorithm in NEED_A_PLAIN_MODEL:
         with pytest.raises(ConfigError, match="`--model res-"):
-            resolved(sources.config(), sources, way, print)
+            choose_settings(request, print)
         return
-    result = resolved(sources.config(), sources, way, print)
+    result = choose_settings(request, print)
     assert_fits(result.config.model, kind)
     assert result.reasons.keys() == result.values.keys()
     compatibility.check(result.config, None)
@@ -90,7 +92,7 @@ def test_each_run_of_a_comparison_gets_the_settings_of_a_simulation(sites, tmp_p
     (default,) = (run for run in runs if run.cell.is_default)
     for name, config in [(None, default.config), *((c.algorithm, config) for c, config in runs)]:
         alone = Sources({"algorithm": name, "nodes": config.nodes}).with_sites(sites[kind])
-        assert config == resolved(alone.config(), alone, "all nodes", print).config
+        assert config == choose_settings(Request.of(alone, "lockstep"), print).config
         assert_fits(config.model, kind)
 
 
@@ -212,7 +214,7 @@ def test_daemons_with_unlike_folders_get_the_settings_of_a_simulation(sites, tmp
     given = {"iterations": 2, "overlay": "star", "score": QUICK}
     sources = Sources(given).with_sites([*folders.values()])
     simulated = prepare.prepare_all(
-        resolved(sources.config(), sources, "all nodes", print).config, tmp_path
+        choose_settings(Request.of(sources, "lockstep"), print).config, tmp_path
     )
     assert simulated.config.classes == ("both", "east", "north", "south")
     assert simulated.model.image_shape == (3, 32, 32)

@@ -54,15 +54,14 @@ PRIVATE = "--set privacy.noise=1"
 
 # fmt: off
 SITUATIONS = [
-    Situation("train five -i 2 --set site.min_patients=3", "--set batch_size=…",
-              "--set batch_size=2"),
-    Situation(f"train five -i 2 --set site.min_patients=3 {PRIVATE}", "at batch_size",
-              "--set batch_size=2"),
+    Situation("train five -i 2 --set site.min_patients=3", "--batch-size", "--batch-size 2"),
+    Situation(f"train five -i 2 --set site.min_patients=3 {PRIVATE}", "at --batch-size",
+              "--batch-size 2"),
     Situation("train wide -i 2 --set site.aspect=1:1", "--set site.fit=pad"),
     Situation("train up-to-1 up-to-4 -i 2", "--set site.window=0..4"),
     Situation(f"train sites/a --set batch_size=8 {PRIVATE}", "-i 3000", "-i 2"),
-    Situation("train sites/a -i 2 --set exchange_epochs=1", "--set exchange_every=…",
-              "--set exchange_every=2", "--set exchange_epochs=1"),
+    Situation("train sites/a -i 2 --set exchange_epochs=1", "--exchange-every",
+              "--exchange-every 2", "--set exchange_epochs=1"),
     Situation("train sites/a -i 2 --model joint-8-gray --set score.scorer=random",
               "--set train.conditional=false"),
     Situation("train sites/a -i 2 --lr 0.1", "--set train.learning_rate=RATE",
@@ -90,8 +89,8 @@ SITUATIONS = [
               "--iterations", "--iterations 2", "--minutes 1"),
     Situation("compare --algorithms gossip -n 2 -i 4", "--out", "--out other",
               before="compare --algorithms gossip -n 2 -i 2"),
-    Situation(f"config {SITES} --set exchange_epochs=1", "--set exchange_every=…",
-              "--set exchange_every=2", "--set exchange_epochs=1"),
+    Situation(f"config {SITES} --set exchange_epochs=1", "--exchange-every",
+              "--exchange-every 2", "--set exchange_epochs=1"),
     Situation(f"up {FIVE} --data wide -i 2", "--batch-size", "--batch-size 2"),
     Situation("up -n 4 -i 2 --overlay erdos-renyi:0.01", "--allow-disconnected"),
     Situation(NODE.replace(" --id 0", ""), "--id", "--id 0", before=OVERLAY),
@@ -99,11 +98,11 @@ SITUATIONS = [
     Situation(f"{NODE} --dataset folder:sites/a --batch-size 4", "`--data`", "--data sites/a",
               "--dataset folder:sites/a", OVERLAY),
     Situation(f"{NODE} --data wide --set site.aspect=1:1", "--set site.fit=pad", before=OVERLAY),
-    Situation("score r --data wide", "`site.fit=pad` in a new run",
+    Situation("score r --data wide", "`--set site.fit=pad`",
               "train wide -i 2 --set site.fit=pad", before="train sites/a -i 2 --out r"),
     Situation("score r --node 0", "--copies", before="train sites/a -i 2 --out r"),
     Situation("sample r --count 2 --out old.npy", "--force", before="train sites/a -i 2 --out r"),
-    Situation("sample r --count 2 --class 1 --out new.npy", "`train.conditional=true` in a new run",
+    Situation("sample r --count 2 --class 1 --out new.npy", "train a new run",
               "train sites/a -i 2 --set train.conditional=true",
               before="train sites/a -i 2 --out r"),
     Situation("data check wide --set site.aspect=1:1 --set site.fit=pad", "--set site.fit=stretch",
@@ -176,9 +175,12 @@ def command_of(line):
 
 
 def foreign_options(command, said):
-    """Returns the options in backticks, outside whole command lines, that the command lacks."""
+    """Returns the options in backticks, outside whole command lines, that the command lacks.
+
+    A command that uses a stored run answers `--set` with a hint.
+    """
     offered = {flag for one in COMMANDS[command].params for flag in one.opts}
-    return set(re.findall(r"(?:`|at )(--[a-z-]+)", said)) - offered
+    return set(re.findall(r"(?:`|at )(--[a-z-]+)", said)) - offered - {"--set"}
 
 
 @pytest.mark.slow

@@ -1,17 +1,12 @@
-"""A hint names a run option only in a form that the running command accepts."""
-
-import re
-import sys
+"""Messages advise options as they are: commands take them, and Python names the arguments."""
 
 import pytest
 from typer.testing import CliRunner
 
-from p2pgan.cli.advice import for_command
-from p2pgan.cli.app import app, main
+import p2pgan
+from p2pgan.cli.app import app
 from p2pgan.cli.options import RUN_OPTIONS
-from p2pgan.config.run import RunConfig
-from p2pgan.errors import ConfigError
-from p2pgan.files import write_atomic
+from p2pgan.errors import OPTION_KEYS, ConfigError, DataError
 from tests.docs.parsing import leaf_commands
 
 FLAGS = {
@@ -20,25 +15,33 @@ FLAGS = {
 }
 
 
-@pytest.mark.parametrize("name", [name for name in FLAGS if "--set" in FLAGS[name]])
-def test_a_hint_names_only_options_of_the_command(name):
-    for key in RUN_OPTIONS.keys() - {"labels", "start_from"}:
-        assert key in RunConfig.__struct_fields__
-        flag = f"--{key.replace('_', '-')}"
-        hint = for_command(leaf_commands()[name], f"lower `{flag}`, or use `{flag} 3`")
-        assert set(re.findall("--[a-z-]+", hint)) <= FLAGS[name]
-        setting = f"`--set {key}=3`"
-        assert (f"`{flag} 3`" if flag in FLAGS[name] else setting) in hint
+@pytest.mark.parametrize(
+    "name", ["train", "simulate", "compare", "up", "node start", "config", "data check"]
+)
+def test_a_command_that_plans_a_run_takes_every_option_that_a_message_may_advise(name):
+    assert {*OPTION_KEYS.values()} == RUN_OPTIONS.keys() - {"labels"} | {"site.labels"}
+    assert OPTION_KEYS.keys() <= FLAGS[name]
 
 
-@pytest.mark.parametrize("name", FLAGS)
-def test_a_failed_write_advises_another_path_only_where_the_command_takes_one(name, tmp_path):
-    (tmp_path / "file").touch()
-    with pytest.raises(ConfigError) as failure:
-        write_atomic(tmp_path / "file" / "below", b"", ConfigError)
-    hint = for_command(leaf_commands()[name], failure.value.hint)
-    assert "permissions" in hint
-    assert ("--out" in hint) == ("--out" in FLAGS[name])
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("score --set site.fit=pad", "the command that starts a run"),
+        ("overlay new ring --batch-size 2", "`--set batch_size=VALUE`"),
+    ],
+)
+def test_another_command_says_where_such_an_option_belongs(line, hint):
+    assert hint in CliRunner().invoke(app, line.split()).stderr
+
+
+def test_python_users_read_the_arguments_for_the_options_in_an_error():
+    with pytest.raises(DataError) as failure:
+        p2pgan.simulate(nodes=200, progress=False)
+    assert failure.value.__notes__ == [
+        "In Python, `--nodes` is `nodes=...`, and `--batch-size` is `batch_size=...`."
+    ]
+    error = ConfigError(message="use `--set site.fit=pad`, not `--out` or x-i", at="--from")
+    assert error.settings == {"--set site.fit": "site.fit", "--from": "start_from"}
 
 
 @pytest.mark.parametrize(
@@ -48,16 +51,3 @@ def test_another_word_for_a_command_gets_a_hint(line, meant):
     result = CliRunner().invoke(app, line.split())
     assert result.exit_code == 2
     assert f"`p2pgan {meant}`" in result.stderr
-
-
-@pytest.mark.slow
-def test_train_prints_the_rewritten_hint(monkeypatch, capsys):
-    def refuse(*arguments):
-        raise ConfigError(message="too large", at="batch_size", hint="use `--batch-size 2`")
-
-    monkeypatch.setattr("p2pgan.api.training.train_sites", refuse)
-    monkeypatch.setattr(sys, "argv", ["p2pgan", "train"])
-    monkeypatch.setattr(sys, "excepthook", sys.excepthook)  # Typer replaces it
-    with pytest.raises(SystemExit):
-        main()
-    assert "use `--set batch_size=2`" in capsys.readouterr().err

@@ -266,6 +266,6 @@ def test_torchrun_with_more_processes_than_nodes_is_one_line(tmp_path: Path) -> 
 def test_torchrun_takes_no_minutes_and_no_virtual_time(app, monkeypatch, words, told):
     place = Place(rank=0, count=2, local_rank=0, local_count=2)
     monkeypatch.setattr("p2pgan.cli.simulate.place_from", lambda _: place)
-    monkeypatch.setattr("p2pgan.api.planning.new_config", lambda *_: pytest.fail("it began"))
+    monkeypatch.setattr("p2pgan.api.planning.choose_settings", lambda *_: pytest.fail("it began"))
     with pytest.raises(ConfigError, match=told):
         CliRunner().invoke(app, words, catch_exceptions=False)

@@ -101,7 +101,6 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
         type("Clock", (), {"monotonic": lambda: now[0]}),
     )
     monkeypatch.setattr(training, "time", clock)
-    monkeypatch.setattr("p2pgan.api.time_limit.time", clock)
     monkeypatch.setattr(time_limit, "time", clock)
     monkeypatch.setattr(training.Simulation, "busy_s", property(lambda self: 10.0 * self.round))
 

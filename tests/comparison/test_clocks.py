@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.api.comparing import Planner
 from p2pgan.api.grids import GivenAxes, grid_from
-from p2pgan.api.planning import new_config
+from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.cli.compare import _overlays
@@ -88,7 +88,7 @@ def test_a_planned_run_has_the_settings_of_its_simulation(tmp_path, clock):
             refused.add(key)
             continue
         try:
-            alone = new_config(sources.config(), sources, clock, unheard)
+            alone = choose_settings(Request.of(sources, clock), unheard).config
         except ConfigError:  # a comparison finds conflicts when it prepares its runs
             with pytest.raises(ConfigError):
                 p2pgan.compare(algorithms=["gossip"], nodes=4, clock=clock, **nested(key, value))
@@ -335,7 +335,7 @@ def test_the_table_names_runs_that_are_left_out_and_faults_that_came_too_late(tm
 def test_a_simulation_tells_of_a_fault_that_came_too_late(caplog):
     virtual = {"train": "none", "scenario": ["0.1 speed 2 0", "9000 stop 1"]}
     p2pgan.simulate(clock="virtual", nodes=2, iterations=40, virtual=virtual, progress=False)
-    assert "`9000 stop 1` never happened" in caplog.text
+    assert "without `9000 stop 1`" in caplog.text
 
 
 @pytest.mark.parametrize("setting", ["virtual.loss=0.3", "membership.preset=wan"])

@@ -5,7 +5,7 @@ import random
 import networkx as nx
 import pytest
 
-from p2pgan.api.planning import new_config
+from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.daemon.health import WaitMeter, Waits
 from p2pgan.daemon.log import Log
@@ -44,7 +44,9 @@ def test_the_slow_machine_is_named(settings, slow, waiting, tmp_path, monkeypatc
     monkeypatch.setattr(Machine, "handle", metered)
     options = {"overlay": str(tmp_path / "net.json"), "iterations": 60, "exchange_every": 2}
     sources = Sources(options, None, settings.split())
-    simulate(new_config(sources.config(), sources, "virtual", print), tmp_path, tmp_path / "run")
+    simulate(
+        choose_settings(Request.of(sources, "virtual"), print).config, tmp_path, tmp_path / "run"
+    )
     assert {meters[node].waits(0.0).slowest for node in waiting} == {slow}
 
 

@@ -12,7 +12,7 @@ import torch
 import p2pgan
 from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.api.node_plan import plan_node
-from p2pgan.api.planning import new_config
+from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import about_of
@@ -41,7 +41,7 @@ def root(tmp_path_factory, pretrained):
 def continued(root, start, *settings):
     sources = Sources({"start_from": str(root / start)}, None, ["score.scorer=random", *settings])
     sources = sources.with_sites([root / "a", root / "c"])
-    return prepare(new_config(sources.config(), sources, "lockstep", print), Path())
+    return prepare(choose_settings(Request.of(sources, "lockstep"), print).config, Path())
 
 
 @pytest.mark.parametrize("settings", [[], ["classes=digit-0,digit-3,digit-1"]])
@@ -60,7 +60,7 @@ def test_old_classes_keep_their_labels_and_a_new_one_gets_the_next(root, start, 
 def test_a_continued_run_starts_from_the_score_and_the_age_of_its_checkpoint(root):
     sources = Sources({"start_from": str(root / "run")}, None, ["score.scorer=random"])
     sources = sources.with_sites([root / "a", root / "b"])
-    plan = prepare(new_config(sources.config(), sources, "lockstep", print), Path())
+    plan = prepare(choose_settings(Request.of(sources, "lockstep"), print).config, Path())
     assert plan.scored_start.equal(Run.open(root / "run").checkpoint("0").generator)
     assert plan.earlier_iterations == 4
 

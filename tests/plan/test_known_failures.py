@@ -6,16 +6,15 @@ from unittest.mock import Mock
 import pytest
 
 import p2pgan
-from p2pgan.api.planning import new_config
+from p2pgan.api.planning import Request, plan_run
 from p2pgan.api.sources import Sources
-from p2pgan.config.toml import config_from
 
 ONE_CLASS = {"partition": "by-class", "nodes": 10}
 
 
 def warnings_of(clock="lockstep", **settings):
     lines, sources = [], Sources(options=settings)
-    new_config(config_from(settings, at="test"), sources, clock, lines.append)
+    plan_run(Request.of(sources, clock), lines.append)
     return [line for line in lines if "will probably fail" in line]
 
 
@@ -23,7 +22,7 @@ def warnings_of(clock="lockstep", **settings):
 @pytest.mark.parametrize("algorithm", ["gossip", "fl-gan"])
 def test_averaging_with_one_class_a_node_is_warned_of_and_its_remedy_is_not(clock, algorithm):
     (line,) = warnings_of(clock, algorithm=algorithm, **ONE_CLASS)
-    remedies = re.findall(r"--set algorithm=([\w-]+)", line)
+    remedies = re.findall(r"`([\w-]+)`", line.partition("use the algorithm")[2])
     assert "gossip-swap" in remedies
     for remedy in remedies:
         assert not warnings_of(clock, algorithm=remedy, **ONE_CLASS)
@@ -54,4 +53,4 @@ def test_a_comparison_warns_once_for_each_method(tmp_path, monkeypatch):
     ways = {"algorithms": ["gossip", "gossip-swap"], "seeds": 2, "partition": "by-class"}
     with pytest.warns(UserWarning, match="probably fail") as said, pytest.raises(InterruptedError):
         p2pgan.compare(out=tmp_path / "grid", progress=False, **ways)
-    assert ["`--algorithms gossip-swap`" in str(one.message) for one in said] == [True]
+    assert ["algorithm `gossip-swap`" in str(one.message) for one in said] == [True]

@@ -1,5 +1,6 @@
 """Nothing that a site trains on unasked has fewer patients than `site.min_patients`."""
 
+import dataclasses
 from dataclasses import replace
 
 import numpy as np
@@ -8,7 +9,7 @@ from PIL import Image
 
 from p2pgan.api.checking import checked, report_lines
 from p2pgan.api.new_settings import settings_of_new_run
-from p2pgan.api.planning import new_config, resolved
+from p2pgan.api.planning import Daemon, Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
@@ -84,7 +85,7 @@ def sources(*assignments):
 
 def started(given, tmp_path):
     said = []
-    config = new_config(given.config(), given, "lockstep", said.append)
+    config = choose_settings(Request.of(given, "lockstep"), said.append).config
     return prepare(config, tmp_path, said.append), said
 
 
@@ -182,7 +183,10 @@ def test_no_layout_model_or_way_trains_on_a_small_group(tmp_path, seed):
     given = sources(*words, f"data={root}", "nodes=1")
     if way == "all nodes":
         given = sources(*words).with_sites([root])
-    config = resolved(given.config(), given, way, print).config
+    request = Request.of(given, "daemons")
+    config = choose_settings(
+        dataclasses.replace(request, daemon=Daemon("0") if way == "daemon" else None), print
+    ).config
     if len(kinds) < 10:
         with pytest.raises(DataError, match=r"min_patients|one patient"):
             prepare(config, tmp_path)

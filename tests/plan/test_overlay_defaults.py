@@ -7,7 +7,7 @@ from pathlib import Path
 import networkx as nx
 import pytest
 
-from p2pgan.api.planning import new_config, resolved
+from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
@@ -27,7 +27,7 @@ def written(graph: nx.Graph, path: Path) -> str:
 def settings(overlay: str | None, *typed: str, file: Path | None = None) -> tuple[RunConfig, str]:
     said: list[str] = []
     sources = Sources({"overlay": overlay}, file, typed)
-    return new_config(sources.config(), sources, "virtual", said.append), "\n".join(said)
+    return choose_settings(Request.of(sources, "virtual"), said.append).config, "\n".join(said)
 
 
 @pytest.fixture
@@ -114,8 +114,8 @@ def test_odd_text_is_refused_only_where_it_is_used(name: str, text: str, tmp_pat
 @pytest.mark.parametrize("is_measured", [False, True])
 def test_a_run_in_virtual_time_keeps_its_tuned_defaults(measured: str, is_measured: bool) -> None:
     sources = Sources({"overlay": measured if is_measured else "ring"})
-    config = new_config(sources.config(), sources, "virtual", print)
-    tuned = resolved(sources.config(), sources, "all nodes", print).config
+    config = choose_settings(Request.of(sources, "virtual"), print).config
+    tuned = choose_settings(Request.of(sources, "lockstep"), print).config
     assert config.train == tuned.train != RunConfig().train
     assert (config.virtual.loss == "overlay") == is_measured
 

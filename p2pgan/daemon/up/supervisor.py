@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -25,7 +25,6 @@ from p2pgan.errors import P2PGanError, RecordError, TransportError
 from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
-from p2pgan.plan.defaults import on_one_machine
 from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.placement import spread_lines
 from p2pgan.plan.prepare import prepare, prepare_all
@@ -244,8 +243,7 @@ def _begun(
 
     The sockets that reserve the ports are appended to `held`; the caller must close them.
     """
-    plan = prepare_all(config, data_dir)
-    plan = replace(plan, config=on_one_machine(plan.config))
+    plan = config if isinstance(config, Experiment) else prepare_all(config, data_dir)
     check_algorithm(plan)
     overlay = whole_overlay(plan)
     sockets, ports = reserve_ports(len(overlay.nodes))

@@ -13,12 +13,14 @@ import msgspec
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.files import remove_parts, with_room
 from p2pgan.mixing.algorithms import SystemName
 from p2pgan.plan import resume
 from p2pgan.plan.components import Clock
 from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.images import unheard
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.promise import recorded
 from p2pgan.plan.start import begin, first_record, versions
@@ -329,14 +331,18 @@ def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
 
 
 def prepared(
-    config: RunConfig | Experiment, data_dir: Path, clock: Clock = "lockstep"
+    config: RunConfig | Experiment, data_dir: Path, clock: Clock = "lockstep", say: Say = unheard
 ) -> Experiment:
     """Loads the data and builds the overlay and model for a synchronous simulation of `config`.
+
+    A plan is returned as it is.
 
     Raises:
         P2PGanError: if the configuration cannot be simulated in synchronous rounds.
     """
-    experiment = prepare_all(config, data_dir, clock=clock)
+    if isinstance(config, Experiment):
+        return config
+    experiment = prepare_all(config, data_dir, say, clock)
     _check_draw(experiment)
     check_own_draw(experiment)
     return experiment

@@ -31,7 +31,7 @@ ASIDE: Final = ".resumed"
 
 
 def resume(
-    config: RunConfig,
+    config: RunConfig | RunPlan,
     data_dir: Path,
     directory: RunDirectory,
     on_progress: Callable[[Progress], None] = lambda progress: None,
@@ -46,15 +46,15 @@ def resume(
         ConfigError: if running it again would spend ε again.
     """
     released: list[Path] = []
-    if config.privacy.is_on:
-        plan = prepared(config, data_dir)
+    plan = prepared(config, data_dir)
+    if plan.config.privacy.is_on:
         released = _released(plan, directory)
         check_budget(plan, directory)
     name, aside = directory.read_run_toml()[RUN_TABLE].get("name"), directory.path / ASIDE
     with exclusive(directory.path):
         shutil.rmtree(aside, ignore_errors=True)
         out = aside / directory.path.resolve().name
-        run = new_run(config, data_dir, out, name)
+        run = new_run(plan, data_dir, out, name)
         for path in released:
             copy = out / path.relative_to(directory.path)
             copy.parent.mkdir(parents=True, exist_ok=True)

@@ -14,6 +14,7 @@ from torch import Tensor
 from p2pgan.config.run import RunConfig
 from p2pgan.config.virtual import KEY as SCENARIO
 from p2pgan.config.virtual import changes
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.files import natural
 from p2pgan.gan.checkpoint import Checkpoint, load
@@ -27,6 +28,7 @@ from p2pgan.node.saving import write_checkpoint
 from p2pgan.node.work.gossip import recognition_of
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.images import unheard
 from p2pgan.plan.plan import RunPlan
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.scoring import spread_out
@@ -93,7 +95,7 @@ class Progress:
 
 
 def simulate(
-    config: RunConfig | Experiment,
+    config: RunConfig | RunPlan,
     data_dir: Path,
     out: Path | None,
     on_progress: Callable[[Progress], None] = lambda progress: None,
@@ -114,7 +116,7 @@ def simulate(
 
 
 def new_run(
-    config: RunConfig | Experiment, data_dir: Path, out: Path | None, name: str | None
+    config: RunConfig | RunPlan, data_dir: Path, out: Path | None, name: str | None
 ) -> "VirtualRun":
     """Makes the run directory, and a simulation in which no node has started yet."""
     start_s = time.monotonic()
@@ -165,18 +167,21 @@ def run_to_end(
     return Finished(directory=directory, summary=summary)
 
 
-def prepared(config: RunConfig | Experiment, data_dir: Path) -> RunPlan:
+def prepared(config: RunConfig | RunPlan, data_dir: Path, say: Say = unheard) -> RunPlan:
     """Prepares `config` for a discrete-event simulation, expanding `virtual.preset` into settings.
+
+    A plan is returned as it is.
 
     Raises:
         P2PGanError: if it cannot run in virtual time.
     """
+    if isinstance(config, RunPlan):
+        return config
     plan: RunPlan
-    given, config = config, config.config if isinstance(config, Experiment) else config
     if config.virtual.train != "networks":
         plan = stand_in(config)
     else:
-        plan = prepare_all(given, data_dir, clock="virtual")
+        plan = prepare_all(config, data_dir, say, "virtual")
         check_own_draw(plan)
     if config.minutes and 0 < config.virtual.duration_s <= plan.limit_s:
         raise ConfigError(
