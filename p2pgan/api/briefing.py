@@ -64,9 +64,21 @@ class Forecast(NamedTuple):
             nodes, threads = 1, experiment.config.daemon.threads
         return cls(experiment, spent_s / count * nodes / min(nodes, threads), is_one_node)
 
-    def fitting(self, seconds: float) -> float:
-        """Returns the iterations that take so long."""
-        return seconds / self.iteration_s
+    def fitting(self, seconds: float, done: int = 0) -> float:
+        """Returns the iterations that take so long, after `done` earlier ones."""
+        quick, factor = self._pace(done)
+        plain = seconds / self.iteration_s
+        return min(plain, quick + (plain - quick) / factor)
+
+    def seconds(self, iterations: int, done: int = 0) -> float:
+        """Returns the time of so many iterations, after `done` earlier ones."""
+        quick, factor = self._pace(done)
+        return self.iteration_s * max(iterations, quick + (iterations - quick) * factor)
+
+    def _pace(self, done: int) -> tuple[int, float]:
+        """Returns the iterations that are left at the measured pace, and the factor of the rest."""
+        first, factor = self.experiment.model.family.slowdown(self.experiment.config)
+        return max(0, first - done), factor
 
     def lines_in(self, minutes: float, done: int = 0, start_s: float | None = None) -> list[str]:
         """Returns the `lines` of a run in lockstep whose `minutes` began at `start_s`, or now."""
@@ -75,7 +87,7 @@ class Forecast(NamedTuple):
         closing_s = CLOSING_SCORINGS * sample_s(plan) * plan.config.score.samples
         left_s = limit_s - spent_s - min(closing_s, limit_s / 2)
         rounds_s = max(left_s, self.iteration_s)
-        fitting = self.fitting(_ROUNDS_SHARE * rounds_s)
+        fitting = self.fitting(_ROUNDS_SHARE * rounds_s, done)
         lines = self.lines(math.ceil(fitting), done=done)
         if self.starts_untrained:
             lines += too_short(rounds_s / 60, fitting, done, other_s=spent_s + closing_s)
@@ -96,7 +108,7 @@ class Forecast(NamedTuple):
         is_timed = config.minutes and not iterations
         whole = math.ceil(self.fitting(experiment.limit_s)) if is_timed else config.iterations
         iterations = iterations or whole
-        total_s, shape = self.iteration_s * iterations, experiment.model.image_shape
+        total_s, shape = self.seconds(iterations, done), experiment.model.image_shape
         size = " x ".join(map(str, shape[1:]))
         is_supervised = experiment.model.step == "own" and experiment.model.objective is not None
         kind = ""

@@ -88,11 +88,10 @@ def timed(run: PlannedRun, minutes: float) -> PlannedRun:
             raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
     forecast = _forecast(run)
     if "batch_size" in run.cell.defaults and config.device in ("auto", "cpu"):
-        wall_s = 60 * minutes * forecast.iteration_s / _iteration_s(forecast)
-        if batch := smaller_batch(forecast, wall_s, given=()):
+        if batch := smaller_batch(forecast, 60 * minutes / _cores(forecast), given=()):
             run = with_defaults(run, batch)
             forecast = _forecast(run)
-    iterations = max(1, round(60 * minutes / _iteration_s(forecast)))
+    iterations = max(1, round(forecast.fitting(60 * minutes / _cores(forecast))))
     if iterations <= forecast.experiment.exchange_every:
         iterations = _tried(forecast.experiment, minutes)
     values = {"iterations": iterations}
@@ -123,7 +122,8 @@ def length_line(runs: Sequence[PlannedRun], seeds: int, minutes: float) -> str:
     if minutes:
         each, total = (left_text(60 * minutes * count) for count in (1, len(runs) * seeds))
         return f"each run trains for {each} of processor time: {total} in all, plus scoring"
-    total_s = seeds * sum(_iteration_s(_forecast(run)) * run.config.iterations for run in runs)
+    each = [(_forecast(run), run.config.iterations) for run in runs]
+    total_s = seeds * sum(_cores(one) * one.seconds(iterations) for one, iterations in each)
     line = f"expected: about {left_text(total_s)} of processor time in all, plus scoring"
     if total_s > 5 * 60 * len(runs) * seeds and not any(run.config.privacy.is_on for run in runs):
         line += "; `--minutes 5` gives each run 5 minutes instead of equal iterations"
@@ -150,9 +150,9 @@ def _forecast(run: PlannedRun) -> Forecast:
         return Forecast.of(prepare_all(replace(run.config, device=device), data_dir()))
 
 
-def _iteration_s(forecast: Forecast) -> float:
-    """Returns the processor seconds, rather than the wall time, of an iteration of all nodes."""
-    return forecast.iteration_s * min(forecast.experiment.round_nodes, forecast.experiment.threads)
+def _cores(forecast: Forecast) -> int:
+    """Returns the processor seconds that a run takes in a second."""
+    return min(forecast.experiment.round_nodes, forecast.experiment.threads)
 
 
 _SCORING: Final = {

@@ -39,7 +39,7 @@ from p2pgan.plan.overlay_defaults import overlay_properties
 from p2pgan.plan.plan import RunPlan
 from p2pgan.plan.prepare import prepare, prepare_all, with_model, with_worker
 from p2pgan.plan.reading import has_own
-from p2pgan.plan.resolver import Resolved, resolve
+from p2pgan.plan.resolver import Resolved, fetch_model_weights, resolve
 from p2pgan.plan.scoring_time import fewer_scorings
 from p2pgan.plan.situation import Situation, Way
 from p2pgan.text.escaping import printable
@@ -181,7 +181,7 @@ def choose_settings(request: Request, say: Say) -> Resolved:
         if not daemon and (overlay := listed_in(config.overlay)) and is_group(overlay):
             say(f"warning: only `p2pgan node start` reads the settings in {config.overlay}")
         if model_kind(config.model).is_pretrained:
-            resnet.fetched(resnet.WEIGHTS, config.model or "")
+            fetch_model_weights(config.model or "")
         with reading_progress(say):
             chosen = resolve(run, resnet.fetched)
         for line in (*chosen.warnings, *chosen.notes):

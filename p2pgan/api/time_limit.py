@@ -68,4 +68,4 @@ def smaller_batch(forecast: Forecast, seconds: float, given: Collection[str]) ->
     is_enlarged &= experiment.model.kind.traits.has_large_batch
     if not is_enlarged or experiment.device.type != "cpu":
         return {}
-    return {"batch_size": usual} if forecast.fitting(seconds) < LONG_ITERATIONS else {}
+    return {"batch_size": usual} if seconds / forecast.iteration_s < LONG_ITERATIONS else {}

@@ -84,12 +84,12 @@ def doctor(
 
 def _device(device: str) -> Iterator["Finding"]:
     from p2pgan.daemon.doctor import Finding
-    from p2pgan.gan.scoring import resnet
     from p2pgan.plan.device_check import trials
+    from p2pgan.plan.resolver import fetch_model_weights
 
     check, has_pretrained = "the model for own images", True
     try:
-        resnet.fetched(resnet.WEIGHTS, check)
+        fetch_model_weights(check)
     except ConfigError as error:
         has_pretrained = False
         yield Finding(check=check, verdict="warning", found=error.message, hint=error.hint or "")

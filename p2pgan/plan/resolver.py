@@ -351,10 +351,16 @@ def _without_default_model(run: Situation, name: str, cause: ConfigError) -> Con
     )
 
 
+def fetch_model_weights(name: str, fetch: Fetch | None = None) -> None:
+    """Gets the weights of both frozen networks of a pretrained model, or raises `ConfigError`."""
+    for weights in (resnet.WEIGHTS, dino.WEIGHTS):
+        (fetch or resnet.fetched)(weights, name)
+
+
 def _fetch_weights(values: Mapping[str, Any], fetch: Fetch | None) -> None:
     """Gets the pretrained weights of the model and scorer in `values`, or raises `ConfigError`."""
     if fetch is not None and model_kind(values.get("model")).is_pretrained:
-        fetch(resnet.WEIGHTS, values["model"])
+        fetch_model_weights(values["model"], fetch)
     if fetch is not None and values.get("score.scorer") == DINO:
         fetch(dino.WEIGHTS, DINO)
 

@@ -60,3 +60,14 @@ def test_a_node_that_sits_out_a_round_is_not_expected_to_send(sites):
 )
 def test_the_traffic_of_a_timed_run_is_given_as_a_bound(sites, length, expected):
     assert expected in " ".join(Forecast(plan_of(sites, **length), 0.1).lines())
+
+
+@pytest.mark.parametrize(
+    ("done", "iterations", "seconds"), [(0, 60, 6), (0, 150, 20), (90, 60, 11), (200, 60, 12)]
+)
+def test_the_forecast_counts_the_slower_iterations(sites, monkeypatch, done, iterations, seconds):
+    forecast = Forecast(plan_of(sites), 0.1)
+    family = type(forecast.experiment.model.family)
+    monkeypatch.setattr(family, "slowdown", lambda self, config: (100, 2.0))
+    assert forecast.seconds(iterations, done) == pytest.approx(seconds)
+    assert forecast.fitting(seconds, done) == pytest.approx(iterations)
