@@ -87,10 +87,10 @@ def timed(run: PlannedRun, minutes: float) -> PlannedRun:
             message = "DP-SGD needs a fixed number of iterations, so that its ε can be computed"
             raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
     forecast = _forecast(run)
-    if "batch_size" in run.cell.defaults and config.device in ("auto", "cpu"):
-        if batch := smaller_batch(forecast, 60 * minutes / _cores(forecast), given=()):
-            run = with_defaults(run, batch)
-            forecast = _forecast(run)
+    is_open = "batch_size" in run.cell.defaults and config.device in ("auto", "cpu")
+    if is_open and (batch := smaller_batch(forecast, 60 * minutes / _cores(forecast), given=())):
+        run = with_defaults(run, batch)
+        forecast = _forecast(run)
     iterations = max(1, round(forecast.fitting(60 * minutes / _cores(forecast))))
     if iterations <= forecast.experiment.exchange_every:
         iterations = _tried(forecast.experiment, minutes)
