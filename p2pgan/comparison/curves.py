@@ -1,29 +1,27 @@
-"""Reads the scores, consensus distances and traffic of each round from a comparison's logs."""
+"""The curves of a comparison's runs, their medians over seeds, and the cost of reaching a score."""
 
 import math
 import statistics
 import sys
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from p2pgan.comparison.read import FinalRecord, GridResults, Group, fits
 from p2pgan.config.scorers import worded
-from p2pgan.record.rundir import Log, records_of
+from p2pgan.record.rundir import Log
 from p2pgan.record.schema import (
     UNRECORDED,
-    Consensus,
-    FaultInjected,
-    Quality,
-    Recognition,
-    Scores,
+    Record,
+    RunStarted,
     Traffic,
     VectorSent,
 )
-from p2pgan.record.scores import Classes, Recognitions, mean_fid, recognition_statistics
-from p2pgan.types import COORDINATOR
+from p2pgan.record.scores import Classes, ScorePoint, recognition_statistics
+from p2pgan.views.summary import ConsensusPoint, RunState
 
 Score = Literal["fid", "ms"]
 
@@ -84,122 +82,91 @@ Curves = Mapping[str, Sequence[Curve]]
 """The curves of each group's completed runs, by `Group.key`."""
 
 
+class _Payload:
+    """Counts the bytes of networks, images and feedback by their round, or their virtual time."""
+
+    def __init__(self) -> None:
+        self._bytes: Counter[float] = Counter()
+        self._is_virtual = False
+
+    def add(self, record: Record) -> None:
+        match body := record.body:
+            case VectorSent():
+                self._bytes[record.time_s if self._is_virtual else body.round] += body.bytes
+            case Traffic():
+                sizes = (body.sent[kind].payload_bytes for kind in UNRECORDED if kind in body.sent)
+                self._bytes[record.time_s if self._is_virtual else body.round] += sum(sizes)
+            case RunStarted():
+                self._is_virtual = body.time == "virtual"
+
+    def until(self, moment: float) -> int:
+        return sum(size for at, size in self._bytes.items() if at <= moment)
+
+
 def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
-    """Reads one run's scores and traffic over time from its log.
+    """Returns a run's curve, which is that of every other view and ends at the run's score.
 
     Args:
         log: the run's log.
         nodes: the number of nodes, by which traffic is divided.
         judged: where the final scores come from: `scores`, the periodic scoring, or `quality`, the
             more thorough measurement at the end, which may cover only some nodes.
+
     Raises:
         RecordError: if the log cannot be read.
     """
-    scores: dict[int, dict[str, Scores]] = defaultdict(dict)
-    distances: dict[int, Consensus] = {}
-    trained: dict[int, int] = {}
-    bytes_sent: dict[int, int] = defaultdict(int)
-    quality: dict[str, Quality] = {}
-    recognitions, hostile = Recognitions(), set[str]()
-    for record in records_of(log):
-        match record.body:
-            case FaultInjected(fault="attack"):
-                hostile.add(record.node)
-            case Scores() as body if record.node not in hostile:
-                scores[body.round][record.node] = body
-            case Consensus() as body:
-                distances[body.round] = body
-                trained[body.round] = body.iterations or 0
-            case VectorSent() | Traffic() as body:
-                bytes_sent[body.round] += _bytes_sent(body)
-            case Quality() as body:
-                quality[record.node] = body
-            case Recognition():
-                recognitions.add(record)
-            case _:
-                pass
-    last: dict[str, Scores | Quality] = {}
-    for round_ in sorted(scores):
-        last |= scores[round_]
-    if judged == "quality":
-        last = {**quality}
-    points: list[Point] = []
-    looks = recognitions.looks
-    for round_, distance in sorted(distances.items()):
-        scored = scores[round_].values()
-        sent = sum(count for number, count in bytes_sent.items() if number <= round_)
-        points.append(
-            Point(
-                round=round_,
-                iterations=trained[round_],
-                is_trained=not points or trained[round_] > points[-1].iterations,
-                bytes_per_node=sent / nodes,
-                fid=_mean([body.fid for body in scored]),
-                ms=_mean([body.ms for body in scored]),
-                g=distance.g,
-                d=distance.d,
-                forgotten=_forgotten(looks.get(trained[round_], {})),
-            )
-        )
-    return _curve(points, last)
-
-
-def read_virtual_curve(log: Log, nodes: int) -> Curve:
-    """Does what `read_curve` does for a run in virtual time, where each node has its own pace.
-
-    A point holds the scores since the one before, and the mean of those nodes' iterations.
-    """
-    points: list[Point] = []
-    fresh: dict[str, Scores] = {}
-    last: dict[str, Scores] = {}
-    sent, hostile, faults_s = 0, set[str](), set[float]()
-    for record in records_of(log):
-        body = record.body
-        sent += _bytes_sent(body)
-        match body:
-            case FaultInjected(fault="attack"):
-                hostile.add(record.node)
-            case FaultInjected():
-                faults_s.add(record.time_s)
-            case Scores() if record.node not in hostile:
-                fresh[record.node] = last[record.node] = body
-        if fresh and (isinstance(body, Consensus) or COORDINATOR in fresh):
-            done = round(statistics.mean(one.iterations for one in fresh.values()))
-            point = Point(
-                round=len(points) + 1,
-                iterations=done,
-                bytes_per_node=sent / nodes,
-                time_s=record.time_s,
-                fid=_mean([one.fid for one in fresh.values()]),
-                ms=_mean([one.ms for one in fresh.values()]),
-                g=body.g if isinstance(body, Consensus) else None,
-                d=body.d if isinstance(body, Consensus) else None,
-            )
-            points.append(point)
-            fresh = {}
-    if points:  # counts of messages are logged after the scores of their round
-        points[-1] = msgspec.structs.replace(points[-1], round=_END, bytes_per_node=sent / nodes)
-    return _curve(points, last, faults_s)
-
-
-def _bytes_sent(body: object) -> int:
-    """Returns the bytes of networks, images and feedback that a record reports as sent."""
-    if isinstance(body, Traffic):
-        return sum(body.sent[kind].payload_bytes for kind in UNRECORDED if kind in body.sent)
-    return body.bytes if isinstance(body, VectorSent) else 0
-
-
-def _curve(
-    points: Sequence[Point], last: Mapping[str, Scores | Quality], faults_s: Iterable[float] = ()
-) -> Curve:
+    state = RunState.read(log, payload := _Payload())
+    points = [*(_in_virtual_time if state.history.is_virtual else _in_rounds)(state, payload)]
+    last = state.quality if judged == "quality" else state.history.counted()
+    faults = (one for one in state.troubles.outages if one.fault != "attack")
     return Curve(
-        points=tuple(points),
+        points=tuple(replace(one, bytes_per_node=one.bytes_per_node / nodes) for one in points),
         at_end={
             "fid": {node: body.fid for node, body in last.items() if body.fid is not None},
             "ms": {node: body.ms for node, body in last.items() if body.ms is not None},
         },
-        faults_s=frozenset(faults_s),
+        faults_s=frozenset(at for one in faults for at in (one.from_s, one.to_s) if at is not None),
     )
+
+
+def _in_rounds(state: RunState, payload: _Payload) -> Iterator[Point]:
+    """Yields a point for each scoring, and one for any last step, with the bytes of all nodes."""
+    curves, looks = state.curves(), state.recognitions.looks
+    trained = {one.iterations: one for one in state.history.curve.points().values()}
+    made = -1
+    for round_, distance in sorted({one.round: one for one in curves.consensus}.items()):
+        before, made = made, distance.iterations or 0
+        is_last = distance is curves.consensus[-1] and curves.scores
+        yield Point(
+            round=round_,
+            iterations=made,
+            is_trained=made > before,
+            bytes_per_node=payload.until(round_),
+            forgotten=_forgotten(looks.get(made, {})),
+            **_figures(curves.scores[-1] if is_last else trained.get(made), distance),
+        )
+
+
+def _in_virtual_time(state: RunState, payload: _Payload) -> Iterator[Point]:
+    """Yields a point for each moment of scoring, with the bytes of all nodes."""
+    curves = state.curves()
+    distances = {one.time_s: one for one in curves.consensus}
+    for number, scores in enumerate(curves.scores, 1):
+        is_last, time_s = scores is curves.scores[-1], scores.time_s or 0.0
+        distance = curves.consensus[-1] if is_last and distances else distances.get(time_s)
+        yield Point(
+            round=_END if is_last else number,
+            iterations=scores.iterations,
+            bytes_per_node=state.payload_bytes if is_last else payload.until(time_s),
+            time_s=time_s,
+            **_figures(scores, distance),
+        )
+
+
+def _figures(scores: ScorePoint | None, distance: ConsensusPoint | None) -> dict[str, Any]:
+    means = {"fid": scores.fid.mean, "ms": scores.ms.mean} if scores else {}
+    finite = {name: mean for name, mean in means.items() if math.isfinite(mean)}
+    return finite | ({"g": distance.g, "d": distance.d} if distance else {})
 
 
 def over_seeds(curves: Iterable[Curve], x: Value, y: Value) -> list[SeedRange]:
@@ -258,11 +225,6 @@ def _forgotten(look: Mapping[str, Classes]) -> float | None:
     recognition = recognition_statistics(look)
     share = math.nan if recognition is None else recognition["forgotten"]
     return 100 * share if math.isfinite(share) else None
-
-
-def _mean(values: Sequence[float | None]) -> float | None:
-    mean = mean_fid(values)
-    return None if mean is None or math.isnan(mean) else mean
 
 
 # --------------------------------------------------------------------------------------------------

@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 
 from p2pgan.comparison.contests import contests, lacks_tests
-from p2pgan.comparison.curves import Curve, costs_document, read_curve, read_virtual_curve
+from p2pgan.comparison.curves import Curve, costs_document, read_curve
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.ranking import (
     contests_text,
@@ -139,10 +139,8 @@ class _Readable:
     def _read(self, group: Group, row: Row, judged: FinalRecord) -> None:
         run = self._directory.run(row.cell)
         try:
-            if row.cell.clock == "virtual":  # faults may end such a run at any iteration
-                curve = read_virtual_curve(run, group.nodes)
-            else:
-                curve = read_curve(run, group.nodes, judged)
+            curve = read_curve(run, group.nodes, judged)
+            if row.cell.clock != "virtual":  # where faults may end a run at any iteration
                 _check_whole(curve, row, str(run))
             opened = Run.open(run.path)
         except P2PGanError as error:

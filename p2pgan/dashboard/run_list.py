@@ -262,7 +262,7 @@ class _Entry:
     def _take_log(self, run: WatchedRun, seen: Glance) -> None:
         row = self.row
         if not isinstance(self.log, RunDirectory):
-            self._take_settings(run.timeline.settings, Path(str(self.log)))
+            self._take_settings(run.timeline.history.settings, Path(str(self.log)))
         row.state, row.iterations, row.fid = seen.standing, seen.iterations, seen.fid
         if seen.trend == "diverged" and seen.standing != "running":
             row.state = "diverged"

@@ -335,7 +335,7 @@ async def _real(run: WatchedRun, request: Request) -> Response:
     host = request.client.host if request.client else ""
     is_proxied = any(name.startswith(_OF_PROXIES) for name in request.headers)
     is_here = {host, request.url.hostname} <= {"127.0.0.1", "::1", "localhost"} and not is_proxied
-    png, is_public = None, run.timeline.settings.get("dataset") in TRAINED
+    png, is_public = None, run.timeline.history.settings.get("dataset") in TRAINED
     if isinstance(run.log, RunDirectory) and (is_here or is_public):
         png = await run_in_threadpool(real_sheet, run.log.path, edition_of(run.log))
     return Response(png, 200 if png else 204, {"Cache-Control": "no-store"}, "image/png")

@@ -154,9 +154,9 @@ class RunHistory:
         elif body.samples:
             self.diverged.add(node)
         if body.after is None and node not in self.hostile:
-            self.curve.add(time_s if self.is_virtual else self._moment(node, body), node, body)
+            self.curve.add(time_s if self.is_virtual else self.moment(node, body), node, body)
 
-    def _moment(self, node: str, body: Scores) -> float:
+    def moment(self, node: str, body: Scores | schema.RoundFinished) -> float:
         """Returns a number that is the same for the scores that belong to one point of a curve."""
         minutes = figure_in(self.settings, "minutes")
         if not minutes or node == COORDINATOR:

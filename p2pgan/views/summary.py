@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any, Protocol, Self
+from typing import Any, Protocol, Self, cast
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -39,7 +39,7 @@ from p2pgan.views.diagnosis.timings import Timings
 from p2pgan.views.site_names import ids_in
 from p2pgan.views.stored_outcome import outcome_of
 from p2pgan.views.troubles import NodeTroubles, Outage, Troubles
-from p2pgan.views.vectors.accounts import OpenVector, OpenVectors
+from p2pgan.views.vectors.accounts import Drop, OpenVector, OpenVectors
 from p2pgan.views.vectors.exchanges import NodeTraffic, VectorTally, tally
 
 SILENT_AFTER_S = 120.0
@@ -289,10 +289,12 @@ class RunState:
         self.recognitions = Recognitions()
         self._diagnosis: Diagnosis | None = None
         self._kinds: dict[str, Tally] = {}
+        self.other_bytes = 0
+        """The payload of the messages that are only counted, such as images and feedback."""
         self._rounds: dict[str, schema.RoundFinished] = {}
         self._busy_s: defaultdict[str, float] = defaultdict(float)
         self._stopped: dict[str, schema.NodeStopped] = {}
-        self._quality: dict[str, schema.Quality] = {}
+        self.quality: dict[str, schema.Quality] = {}
         self._scores_after: dict[str, schema.Scores] = {}
         self._origins: dict[str, str] = {}
         self._consensus: list[ConsensusPoint] = []
@@ -323,26 +325,40 @@ class RunState:
 
     def add(self, records: Sequence[Record]) -> None:
         """Consumes the next batch of records, in log order."""
+        self.count(records)
+        for record in [record for record in records if record.kind not in VECTORS]:
+            self.follow(record)
+        seen = {one.node: one.wall for one in records if one.kind != "fault_injected"}
+        self.history.seen.update(seen)
+
+    def count(self, records: Sequence[Record]) -> dict[int, Drop]:
+        """Counts and times the transfers of a batch, and returns the drops by their places in it.
+
+        This is the first half of `add`. A view that replays the run then calls `follow` with each
+        record, and may ask the `history` after each.
+        """
         self._records, self._diagnosis = self._records + len(records), None
         self._run = self._run or records[0].run
         walls = [*self.walls, *[record.wall for record in records]]
         self.walls = min(walls), max(walls)
         self.clock.see(records[0])
         self.timings.add_all(records)
-        self.tally.add_all(records)
-        for record in [record for record in records if record.kind not in VECTORS]:
-            body: Any = record.body
-            if record.kind == "round_finished":  # the two frequent kinds skip the slow `match`
-                self._rounds[record.node] = body
-                self._busy_s[record.node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
-                self.iterations_at.setdefault(body.round, body.iterations)
-            elif record.kind != "traffic":
-                self._add(record)
-            elif not body.sent.keys().isdisjoint(UNRECORDED):
+        return self.tally.add_all(records)
+
+    def follow(self, record: Record) -> None:
+        """Notes what a counted record says of its node's progress, scores and health."""
+        kind, node, body = record.kind, record.node, cast("Any", record.body)
+        if kind == "round_finished":  # the frequent kinds skip the slow `match`
+            self._rounds[node] = body
+            self._busy_s[node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
+            self.iterations_at.setdefault(body.round, body.iterations)
+        elif kind == "traffic":
+            if not body.sent.keys().isdisjoint(UNRECORDED):
                 count_sent(self._kinds, body)
-            self.history.add(record)
-        seen = {one.node: one.wall for one in records if one.kind != "fault_injected"}
-        self.history.seen.update(seen)
+                self.other_bytes = sum(one.payload_bytes for one in self._unrecorded.values())
+        elif kind not in VECTORS:
+            self._add(record)
+        self.history.add(record)
 
     def _add(self, record: Record) -> None:
         self.clock.see(record)
@@ -359,7 +375,7 @@ class RunState:
             case schema.Agreed():
                 self._origins[node] = body.origin
             case schema.Quality():
-                self._quality[node] = body
+                self.quality[node] = body
             case schema.Consensus():
                 point = ConsensusPoint(
                     round=body.round,
@@ -379,8 +395,7 @@ class RunState:
     @property
     def payload_bytes(self) -> int:
         """The run's traffic: all networks, images and feedback that were sent."""
-        vectors = sum(row.bytes_sent for row in self.tally.node_traffic())
-        return vectors + sum(tally.payload_bytes for tally in self._unrecorded.values())
+        return sum(row.bytes_sent for row in self.tally.node_traffic()) + self.other_bytes
 
     @property
     def _unrecorded(self) -> dict[str, Tally]:
@@ -431,7 +446,7 @@ class RunState:
             warning("reported", printable(one)) for one in unlogged_warnings(result, iterations)
         ]
         warnings = self._with_outcome([*self._warnings(nodes, loose), *stored], outcome)
-        quality = {node: asdict(self._quality[node]) for node in sorted(self._quality, key=natural)}
+        quality = {node: asdict(self.quality[node]) for node in sorted(self.quality, key=natural)}
         return RunSummary(
             run=self._run,
             settings={key: history.settings[key] for key in SETTINGS if key in history.settings},

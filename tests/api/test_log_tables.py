@@ -8,7 +8,6 @@ import pandas as pd
 import pytest
 
 import p2pgan
-from p2pgan.comparison.curves import read_curve, read_virtual_curve
 from p2pgan.errors import ConfigError
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.views.vectors.exchanges import tally
@@ -67,12 +66,6 @@ def test_rows_hold_plain_values(run):
     assert len(run.events("scores")) == len(run.scores)
     with pytest.raises(ConfigError, match="did you mean `scores`"):
         run.events("score")
-
-
-def test_the_curve_of_a_comparison_ends_at_the_score_of_the_run(run):
-    read = read_virtual_curve if "virtual" in run.summary else read_curve
-    end = read(RunDirectory(run.path), 4).points[-1]
-    assert end.fid == pytest.approx(run.summary["scores"]["fid"]["mean"])
 
 
 def test_open_gives_a_comparison_and_changes_nothing(tmp_path):

@@ -20,7 +20,7 @@ from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.cli.compare import _overlays
-from p2pgan.comparison.curves import read_virtual_curve
+from p2pgan.comparison.curves import read_curve
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import plan
 from p2pgan.comparison.panels import file_name
@@ -233,7 +233,7 @@ def test_curves_end_at_the_summary_and_the_clock_is_kept(tmp_path):
     )
     assert "overlays" in found.figures
     for run in found.runs.values():
-        end = read_virtual_curve(run.path / "events.jsonl", 3).points[-1]
+        end = read_curve(run.path / "events.jsonl", 3).points[-1]
         assert math.isclose(end.bytes_per_node, run.summary["traffic"]["bytes_per_node"])
         assert math.isclose(end.fid, run.summary["scores"]["fid"]["mean"])
     logs = {path: path.read_bytes() for path in out.rglob("events.jsonl")}

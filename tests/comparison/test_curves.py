@@ -18,13 +18,21 @@ from p2pgan.comparison.curves import (
     iterations,
     over_seeds,
     read_curve,
-    read_virtual_curve,
 )
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.ranking import costs_text
 from p2pgan.comparison.read import GridResults, read
 from p2pgan.record.rundir import RunDirectory, open_log
-from p2pgan.record.schema import Consensus, Quality, Recognition, Scores, Tally, Traffic, VectorSent
+from p2pgan.record.schema import (
+    Consensus,
+    Quality,
+    Recognition,
+    RunStarted,
+    Scores,
+    Tally,
+    Traffic,
+    VectorSent,
+)
 
 
 def test_a_curve_has_scores_distances_and_bytes_so_far(
@@ -145,15 +153,15 @@ def test_the_median_of_seeds_leaves_out_what_is_not_finite() -> None:
 
 
 def test_runs_of_different_lengths_in_virtual_time_end_in_one_point(tmp_path, write) -> None:
-    curves = []
+    curves, begun = [], RunStarted(config={}, versions={}, time="virtual")
     for scorings in (2, 3, 5):
         path = tmp_path / f"{scorings}.jsonl"
         scores = (
             Scores(round=n, iterations=10 * n, fid=100.0 - n, ms=1.0, samples=5)
             for n in range(1, scorings + 1)
         )
-        write(path, [("coordinator", body) for body in scores])
-        curves.append(read_virtual_curve(path, 1))
+        write(path, [("", begun), *(("coordinator", body) for body in scores)])
+        curves.append(read_curve(path, 1))
     seen = over_seeds(curves, iterations, lambda point: point.fid)
     assert [point.x for point in seen] == [10, 20, 30, 30]
     assert seen[-1] == SeedRange(x=30, low=95, middle=97, high=98)

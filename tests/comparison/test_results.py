@@ -2,13 +2,11 @@
 
 import re
 import shutil
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from p2pgan.api.releasing import sampler_for_figure
-from p2pgan.comparison import curves as comparison_curves
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid
 from p2pgan.comparison.play import compare
@@ -16,8 +14,8 @@ from p2pgan.comparison.results import write_results
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import RecordError
-from p2pgan.record.rundir import Log, records_of
-from p2pgan.record.schema import Record
+from p2pgan.record.rundir import Log, skimmed_gulps
+from p2pgan.views import summary as reading_of_logs
 from tests.comparison.summaries import summary
 
 pytestmark = pytest.mark.slow
@@ -68,11 +66,11 @@ def test_each_log_is_read_once(
     """Of a long run, that takes longer than the drawing."""
     was_read: list[str] = []
 
-    def reading(log: Log) -> Iterator[Record]:
+    def reading(log: Log):
         was_read.append(str(log))
-        return records_of(log)
+        return skimmed_gulps(log)
 
-    monkeypatch.setattr(comparison_curves, "records_of", reading)
+    monkeypatch.setattr(reading_of_logs, "skimmed_gulps", reading)
     write_results(directory, sampler_for_figure)
     assert sorted(was_read) == sorted(str(directory.run(c)) for c in directory.read().cells)
 

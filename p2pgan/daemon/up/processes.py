@@ -28,12 +28,12 @@ from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import place_of
 from p2pgan.plan.own_code.loading import sources_of
 from p2pgan.plan.placement import Placement, spread
+from p2pgan.record.history import RunHistory
 from p2pgan.record.order import in_time
 from p2pgan.record.problems import is_lasting
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, RunOutcome, Scores
-from p2pgan.record.scores import moment_of
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, time_left_s
 from p2pgan.types import COORDINATOR
@@ -118,7 +118,7 @@ class Progress:
     """Nodes that are up."""
     nodes: int
     latest: Sequence[Scores] = ()
-    """The latest scores of each node that has not failed."""
+    """The latest scores of each node that counts, as in every view of the log."""
     scorings: Sequence[Sequence[Scores]] = ()
     """The nodes' scores for each iteration that all live nodes have passed since the last report.
     """
@@ -141,7 +141,6 @@ class Child:
     """The time of the scheduled restart, if there is one."""
     is_up: bool = False
     iterations: int = 0
-    scores: Scores | None = None
     outcome: RunOutcome | None = None
     """What its latest process has logged at its end."""
     gone_s: float | None = None
@@ -152,7 +151,7 @@ class Child:
     """Time at the end of its latest round."""
     used_s: float = 0.0
     """How much of the time limit had passed at the end of its latest round."""
-    moment: int = 0
+    moment: float = 0
     """How far it has come, in the unit by which the scores of all nodes are grouped."""
     stderr_start: int = 0
     """Size of the stderr file before the current process started."""
@@ -203,9 +202,10 @@ class NodeProcesses:
         self._kill_at_s: float | None = None
         self._sent_signal: signal.Signals | None = None
         """The latest stop signal, which a node that is just starting must get too."""
-        self._scores: dict[int, dict[str, Scores]] = {}
+        self._scores: dict[float, dict[str, Scores]] = {}
         """Unreported scores by moment and node."""
-        self._reported = 0
+        self._reported = 0.0
+        self._history = RunHistory()
         self._left: set[str] = set()
         """Workers killed for outliving their coordinator."""
         context = warm_up()
@@ -353,16 +353,16 @@ class NodeProcesses:
 
     def _look(self, view: MergedView) -> None:
         """Reads and prints the new records in the nodes' logs, and notes their progress."""
-        new: list[Record] = []
-        for child in self.children:
-            for record in child.follower.poll():
-                _note(child, record)
-                new.append(record)
-                if isinstance(body := record.body, RoundFinished | Scores):
-                    child.moment = self._moment(child, body)
-                if isinstance(body, Scores) and child.moment > self._reported:
-                    self._scores.setdefault(child.moment, {})[child.node] = body
-        view.show(sorted(new, key=in_time))
+        polled = [(record, child) for child in self.children for record in child.follower.poll()]
+        for record, child in polled:
+            _note(child, record)
+            self._history.add(record)
+            if isinstance(body := record.body, RoundFinished | Scores):
+                child.moment = self._history.moment(child.node, body)
+            is_new = child.moment > self._reported and child.node not in self._history.hostile
+            if isinstance(body, Scores) and body.after is None and is_new:
+                self._scores.setdefault(child.moment, {})[child.node] = body
+        view.show(sorted((record for record, _ in polled), key=in_time))
         present = [child.is_up or child.process is None for child in self.children]
         if self.ready_s is None and all(present):
             self.ready_s = time.monotonic() - self._begun_s
@@ -427,7 +427,6 @@ class NodeProcesses:
         return error or f"ended with exit status {code}"
 
     def _progress(self) -> Progress:
-        honest = [child for child in self.children if child.node not in self.plan.attackers]
         system = self.plan.system
         counted = [child for child in self.children if system.is_owner(child.node)]
         living = [child for child in counted if not child.is_over]
@@ -443,18 +442,12 @@ class NodeProcesses:
             share=share,
             ready=sum(child.is_up for child in self.children),
             nodes=len(self.children),
-            latest=[one.scores for one in honest if one in counted and one.scores and one.is_up],
+            latest=[*self._history.counted().values()],
             scorings=self._take_scorings(living),
             iterations_each=total,
             left_s=max((left_s for left_s in lefts_s if left_s is not None), default=None),
             directory=self.directory,
         )
-
-    def _moment(self, child: Child, body: RoundFinished | Scores) -> int:
-        plan, score = self.plan, self.plan.config.score
-        if not plan.config.minutes or plan.system.hubs:
-            return body.iterations
-        return moment_of(body.round, child.used_s / plan.limit_s, score.every, score.times)
 
     def _take_scorings(self, living: Sequence[Child]) -> list[list[Scores]]:
         whole = [
@@ -525,8 +518,7 @@ def error_line(path: Path, start: int = 0) -> str:
 def _note(child: Child, record: Record) -> None:
     match record.body:
         case NodeStarted():
-            child.is_up, child.gone_s, child.scores = True, None, None
-            child.first_round = None
+            child.is_up, child.gone_s, child.first_round = True, None, None
         case NodeStopped():
             child.gone_s = time.monotonic()
         case RunOutcome():
@@ -535,8 +527,6 @@ def _note(child: Child, record: Record) -> None:
             child.iterations, child.round_s = record.body.iterations, record.time_s
             child.used_s = record.body.used_s or 0.0
             child.first_round = child.first_round or (child.iterations, child.round_s)
-        case Scores():
-            child.scores = record.body
         case _:
             pass
 

@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 from functools import cached_property
 from typing import Any, Final
@@ -133,17 +133,14 @@ class _Look:
         self._silent_s = 0.0
         """Time since the last record of a live run."""
         if at_s is None and end and not self._is_last:
-            self._silent_s = max(now_s - timeline.wall.timestamp(), 0.0)
+            self._silent_s = max(now_s - timeline.state.walls[-1].timestamp(), 0.0)
         count = timeline.known(end)
         self.ids = np.array(timeline.nodes[:count], dtype=object)
         self._rounds = timeline.rounds.latest(end, count)
-        self._scores = timeline.scores.latest(end, count)
         self._statuses = timeline.statuses.latest(end, count)
         self._stops = timeline.stops.latest(end, count)
         self._diverged = timeline.divergences.latest(end, count)["diverged"]
-        self._honest: Mask = np.array(
-            [node not in timeline.hostile for node in self.ids], dtype=bool
-        )
+        self._costs = timeline.costs.between(0, end)[-1:]
         self.is_shared = timeline.traits.has_coordinator
         self.summary = result_of(run.log)
         real_fid = figure_in(self.summary, "real", "fid")
@@ -156,12 +153,12 @@ class _Look:
 
     @property
     def payload_bytes(self) -> float:
-        if self._is_last:
-            return self._run.whole.payload_bytes
         vectors = self._timeline.vectors.between(0, self._end)
-        others = self._timeline.messages.between(0, self._end)
-        sizes = vectors["bytes"][vectors["step"] == SENT], others["bytes"][others["is_sent"]]
-        return float(sum(one.sum() for one in sizes))
+        sent_bytes = vectors["bytes"][vectors["step"] == SENT].sum()
+        return float(sent_bytes + self._costs["other_bytes"].sum())
+
+    def _among(self, nodes: Container[str]) -> Mask:
+        return np.array([node in nodes for node in self.ids], dtype=bool)
 
     def _are(self, *statuses: Status) -> Mask:
         return np.isin(self._statuses["status"], [STATUSES.index(one) for one in statuses])
@@ -178,7 +175,7 @@ class _Look:
     @cached_property
     def _at_work(self) -> Mask:
         """A boolean mask of the nodes that are running and whose own logs are available."""
-        started = np.array([node in self._timeline.started for node in self.ids], dtype=bool)
+        started = self._among(self._timeline.history.ends)
         return self._are("up", "degraded", "suspect") & (started | (self._rounds["record"] >= 0))
 
     @cached_property
@@ -207,9 +204,8 @@ class _Look:
         )
         has_more = (rounds["iterations"] < self.total) | (self._used_s < self._limit_s)
         is_due = self._pacers & self._at_work & has_more
-        restarts = timeline.restarts.latest(self._end, len(rounds))
         # A node that has just come back has no pace yet.
-        is_due &= rounds["record"] > np.maximum(self._statuses["record"], restarts["record"])
+        is_due &= rounds["record"] > self._statuses["record"]
         is_late: Mask = is_due & (since_s > limit_s)
         return self._are("degraded") | is_late
 
@@ -218,7 +214,7 @@ class _Look:
         masks = {
             "dead": self._dead,
             "stopped": self._left,
-            "diverged": self._diverged & self._honest,
+            "diverged": self._diverged & ~self._among(self._timeline.history.hostile),
             "stuck": self._stuck,
             "suspect": self._are("suspect") & ~self._stuck & ~self._dead,
         }
@@ -238,7 +234,7 @@ class _Look:
     def iterations(self) -> int:
         """The mean of the nodes that set the pace, and in the end what the summary says."""
         if self.outcome:
-            return progress_of(self._run.whole.nodes())[1]
+            return progress_of(self._timeline.state.nodes())[1]
         made = self._rounds["iterations"][self._pacers]
         if not len(made):
             return 0
@@ -262,12 +258,16 @@ class _Look:
     @property
     def _duration_s(self) -> float:
         timeline = self._timeline
-        return figure_in(timeline.settings, "virtual", "duration_s") if timeline.is_virtual else 0
+        return (
+            figure_in(timeline.history.settings, "virtual", "duration_s")
+            if timeline.is_virtual
+            else 0
+        )
 
     @cached_property
     def _limit_s(self) -> float:
         """The run's time limit, which a resume may have raised, or 0 if it has none."""
-        logged = figure_in(self._timeline.settings, "minutes")
+        logged = figure_in(self._timeline.history.settings, "minutes")
         return logged and 60 * max(logged, self._planned("minutes"))
 
     @cached_property
@@ -287,12 +287,14 @@ class _Look:
 
     @cached_property
     def spent_s(self) -> float:
-        if self._is_last:
-            return self._timeline.history.spent_s
-        if not self._timeline.is_virtual:
-            paused_s = float(self._timeline.restarts.between(0, self._end)["paused_s"].sum())
-            return self.at_s - paused_s + (self._silent_s if self.standing == "running" else 0)
-        return float(np.fmax.reduce(self._rounds["real_s"], initial=0))
+        """The history's time at the latest record, and while nodes run, what has passed since."""
+        if not len(self._costs):
+            return 0.0
+        record, spent_s, _ = self._costs[0].item()
+        if self._is_last or self._timeline.is_virtual:
+            return float(spent_s)
+        silent_s = self._silent_s if self.standing == "running" else 0
+        return float(spent_s + self.at_s - self._timeline.at_s(record) + silent_s)
 
     @cached_property
     def left_s(self) -> float | None:

@@ -8,18 +8,14 @@ import numpy as np
 from p2pgan.dashboard.state.frames import (
     TOTALS,
     counted,
-    messages_by_pair,
-    messages_by_peer,
     spokes,
 )
 from p2pgan.dashboard.state.timeline import (
     DROPPED,
     FOUND,
-    MIXED,
     RECEIVED,
     SENT,
     STEPS,
-    UNKNOWN,
     Timeline,
     thinned,
 )
@@ -28,6 +24,7 @@ from p2pgan.record.verdict import (
     are_uneven,
 )
 from p2pgan.text.wording import bytes_text, count_text, duration_text
+from p2pgan.views.vectors import exchanges
 from p2pgan.views.vectors.exchanges import DENSE_NODES_MAX, What
 
 STORY_MAX: Final = 500
@@ -88,8 +85,9 @@ def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
     for name, step in TOTALS.items():
         rows, other = (outward, "receiver") if name == "sent" else (inward, "sender")
         columns[name] = counted(rows["step"], step, rows[other], len(nodes))
-    for name, counts in messages_by_peer(timeline, index, end).items():
-        columns[name] += counts
+    others, senders, receivers = spokes(timeline, 0, end)
+    for name, own, peers in (("sent", senders, receivers), ("received", receivers, senders)):
+        np.add.at(columns[name], peers, others["count"].astype(np.int64) * (own == index))
     met = np.flatnonzero(sum(columns.values()))
     return [
         {
@@ -133,24 +131,15 @@ def matrix_of(timeline: Timeline, what: What) -> dict[str, Any]:
 
     `what` selects the statistic, such as the number of transfers or their bytes.
     """
-    vectors, ids = timeline.vectors.between(0, timeline.count), timeline.nodes
-    count = len(ids)
-    if count > DENSE_NODES_MAX:
+    ids = [*dict.fromkeys([*timeline.nodes, *timeline.state.tally.nodes()])]
+    if len(ids) > DENSE_NODES_MAX:
         note = f"The matrix is shown for up to {DENSE_NODES_MAX:,} nodes."
         return {"what": what, "ids": [], "values": [], "note": note}
-    step = {"sent": SENT, "dropped": DROPPED, "staleness": MIXED}.get(what, RECEIVED)
-    if what == "staleness":
-        vectors = vectors[vectors["staleness"] != UNKNOWN]
-    pairs = vectors["sender"].astype(np.int64) * count + vectors["receiver"]
-    times = counted(vectors["step"], step, pairs, count * count)
-    values = times.astype(float)
-    if what in ("bytes", "staleness"):
-        is_it = vectors["step"] == step
-        values = np.bincount(pairs[is_it], vectors[what][is_it], minlength=count * count)
-    if what == "staleness":
-        values = np.divide(values, times, out=np.full(len(values), np.nan), where=times > 0)
-    values = values + messages_by_pair(timeline, what)
-    return {"what": what, "ids": ids, "values": values.reshape(count, count).tolist()}
+    values_NN = exchanges.matrix_of(timeline.state.tally, what, ids)
+    if what in ("count", "sent", "bytes"):
+        rows, senders, receivers = spokes(timeline, 0, timeline.count)
+        np.add.at(values_NN, (senders, receivers), rows["bytes" if what == "bytes" else "count"])
+    return {"what": what, "ids": ids, "values": values_NN.tolist()}
 
 
 def mix_of(timeline: Timeline) -> dict[str, Any]:

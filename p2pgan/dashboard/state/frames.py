@@ -51,7 +51,7 @@ TOTALS: Final = {
     "discarded": DISCARDED,
     "dropped": DROPPED,
 }
-"""The step code of each total, counted as in `inspect.vectors.exchanges.Edge`."""
+"""The step code of each total, counted as in `views.vectors.exchanges.Edge`."""
 
 SPREAD: Final = ("fid", "ms")
 """The curves that have a mean, a minimum and a maximum."""
@@ -159,8 +159,8 @@ class Frame:
         """
         values, run = self.figures[name], self._timeline
         counts_N = ~np.isnan(values) & (self.figures["status"] != STATUSES.index("dead"))
-        if run.hostile and name in SPREAD:
-            counts_N &= ~np.isin(run.nodes[: self.known], [*run.hostile])
+        if run.history.hostile and name in SPREAD:
+            counts_N &= ~np.isin(run.nodes[: self.known], [*run.history.hostile])
         values = values[counts_N]
         if not len(values):
             return [np.nan] * 3
@@ -282,32 +282,6 @@ def message_flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]
     ways = np.unique(np.column_stack([senders, receivers, rows["kind"]]), axis=0)
     shown = ways[thinned(len(ways), FLIGHTS_MAX)].tolist()
     return [[sender, receiver, COUNTED[kind], "sent"] for sender, receiver, kind in shown]
-
-
-def messages_by_pair(timeline: Timeline, what: str) -> npt.NDArray[Any]:
-    """Returns a flattened sender-by-receiver matrix of the messages that are logged only as totals.
-
-    It holds their bytes if `what` is `bytes`, their number for `count` or `sent`, and else zeros.
-    """
-    rows, senders, receivers = spokes(timeline, 0, timeline.count)
-    count = len(timeline.nodes)
-    if what not in ("count", "sent", "bytes"):
-        return np.zeros(count * count)
-    weights = rows["bytes" if what == "bytes" else "count"]
-    return np.bincount(senders * count + receivers, weights, minlength=count * count)
-
-
-def messages_by_peer(timeline: Timeline, index: int, end: int) -> dict[str, npt.NDArray[np.int64]]:
-    """Counts the messages that the node at `index` has `sent` to and `received` from each peer.
-
-    It covers only the kinds that are logged as totals, within the first `end` log records.
-    """
-    rows, senders, receivers = spokes(timeline, 0, end)
-    count = len(timeline.nodes)
-    return {
-        name: np.bincount(peers, rows["count"] * (own == index), minlength=count).astype(np.int64)
-        for name, own, peers in (("sent", senders, receivers), ("received", receivers, senders))
-    }
 
 
 def spokes(timeline: Timeline, first: int, end: int) -> tuple[npt.NDArray[Any], ...]:

@@ -7,7 +7,7 @@ import math
 from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
-from datetime import UTC, datetime
+from datetime import datetime
 from operator import itemgetter
 from typing import Any, Final
 
@@ -19,16 +19,17 @@ from p2pgan.config.scorers import metrics_of, networks_of, scorer_of
 from p2pgan.dashboard.state.news import UNTOLD, Chronicle
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record import schema
-from p2pgan.record.history import PAUSE_S, RunHistory, figure_in
-from p2pgan.record.schema import UNRECORDED, Record
+from p2pgan.record.history import figure_in
+from p2pgan.record.rundir import Log
+from p2pgan.record.schema import VECTORS, Record
 from p2pgan.record.scores import KINDS as OF_SCORES
 from p2pgan.record.traffic import COUNTED, counted_in
 from p2pgan.record.verdict import VERDICTS, RunVerdict
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import LogTraits, has_partial_views, traits_of
+from p2pgan.views.summary import RunState
 from p2pgan.views.troubles import STATUSES, Liveness, Status
-from p2pgan.views.vectors.accounts import Accounts, Drop
-from p2pgan.views.vectors.exchanges import AnyVector
+from p2pgan.views.vectors.accounts import Drop
 
 # --------------------------------------------------------------------------------------------------
 # An append-only table of numbers, a few bytes per row.
@@ -102,10 +103,19 @@ def thinned(count: int, most: int) -> Sequence[int]:
 # --------------------------------------------------------------------------------------------------
 # The tables of a run.
 
-STEPS: Final = ("sent", "received", "mixed", "judged", "dropped", "discarded", "found")
-"""The events of a vector, by code. `found`: given up by its sender, yet received."""
+SENT, RECEIVED, MIXED, JUDGED, DROPPED, DISCARDED, FOUND = STEPS = range(7)
+"""The events of a vector. `FOUND`: given up by its sender, yet received."""
 
-SENT, RECEIVED, MIXED, JUDGED, DROPPED, DISCARDED, FOUND = range(len(STEPS))
+_STEP_OF: Final[Mapping[object, int]] = {
+    "vector_sent": SENT,
+    "vector_received": RECEIVED,
+    "vector_mixed": MIXED,
+    "vector_judged": JUDGED,
+    Drop.GIVEN_UP: DROPPED,
+    Drop.REFUSED: DROPPED,
+    Drop.DISCARDED: DISCARDED,
+    Drop.UNDONE: FOUND,
+}
 
 NETS: Final = ("", "G", "D", "GD")
 """The networks that a vector carries, indexed by bit mask: 1 generator, 2 discriminator."""
@@ -113,18 +123,12 @@ NETS: Final = ("", "G", "D", "GD")
 TICK_S: Final = 1e-9
 """Offset between records with equal times."""
 
-UNKNOWN: Final = -(2**31)
-"""Marks a missing staleness."""
-
 WHOLE_MAX: Final = 2**31 - 1
 """The range of the tables' integers; larger values, which a peer may claim, are clipped."""
 
 SETTLED_EVERY: Final = 8192
 """Records after which new rows are packed into their tables."""
 
-
-_BEFORE_START: Final = frozenset({"run_started", "checkpoint_restored", "fault_injected"})
-"""Kinds of records that a daemon may write before it is up."""
 
 _VERDICTS: Final = 50
 """A new verdict is stored once the records behind it have grown by `1 / _VERDICTS`."""
@@ -145,47 +149,37 @@ class SavedSamples(msgspec.Struct, frozen=True, kw_only=True):
 class Timeline:
     """A run's log as compact NumPy tables, from which its state at any moment can be rebuilt.
 
-    Add the records in order. `overlay` is the graph of nodes with which the run began.
+    It notes what `state`, the reading that all views share, says after each record. `overlay`
+    is the graph of nodes with which the run began.
     """
 
-    def __init__(self, overlay: Overlay | None = None) -> None:
+    def __init__(self, log: Log, overlay: Overlay | None = None) -> None:
+        self.state = RunState(log)
+        self.history = self.state.history
         self.count = BEFORE
         """Records so far."""
         self.end_s = 0.0
-        self.settings: dict[str, object] = {}
-        """The configuration of the run, from its log."""
-        self.traits = LogTraits()
-        self.scorer = ""
-        """The scorer's name; empty if the log has none."""
+        self.traits, self.scorer = LogTraits(), ""
         self.starts: list[tuple[int, schema.RunStarted]] = []
         """The first records of the logs, with their numbers."""
         self.is_virtual = self.is_lockstep = False
-        self.wall = self._first_wall = datetime.fromtimestamp(0, UTC)
-        """Wall time of the last record."""
-        self.started: set[str] = set()
-        """Nodes whose own logs are present."""
-        self.history = RunHistory()
-        self.hostile = self.history.hostile
         self.births = Rows()
         """A row for each node: the record that named it first."""
-        self.vectors = Rows(
-            sender="i4", receiver="i4", step="i1", nets="i1", bytes="i8", staleness="i4"
-        )
+        self.vectors = Rows(sender="i4", receiver="i4", step="i1", nets="i1", bytes="i8")
         self.messages = Rows(node="i4", kind="i1", is_sent="?", count="f8", bytes="f8")
         """Messages that are only counted; `kind` is an index into `COUNTED`."""
         self.rounds = Rows(
             **dict.fromkeys(("node", "round", "iterations", "first"), "i4"),
-            **dict.fromkeys(("loss_d", "loss_g", "at_s", "real_s", "spent_s", "round_s"), "f4"),
-            used_s="f4",
+            **dict.fromkeys(("loss_d", "loss_g", "at_s", "spent_s", "round_s", "used_s"), "f4"),
         )
         """A row per finished round. `first` is the iteration count after the node's first round
         since it started, `spent_s` the time since then, and `round_s` the mean time of a round.
-        `real_s` is the wall time since the run began, and `used_s` what has passed of its limit."""
+        `used_s` is what has passed of the run's time limit."""
         self.scores = Rows(node="i4", fid="f8", ms="f8", scored="f8")
         """A row per score. `scored` is the iteration count at which it was taken."""
         self.divergences = Rows(node="i4", diverged="?")
-        self.restarts = Rows(node="i4", paused_s="f8")
-        """A row per restart. `paused_s` is how long the whole run was down before it."""
+        self.costs = Rows(spent_s="f8", other_bytes="f8")
+        """The time and the counted payload so far, after each record but those of vectors."""
         self.round_s = 0.0
         """Real seconds per round of the node that last finished one; 0 if unknown."""
         self.stops = Rows(node="i4", is_finished="?")
@@ -205,14 +199,13 @@ class Timeline:
         self._tables = [table for table in vars(self).values() if isinstance(table, Rows)]
         self._times = array("d")
         self._clock = _Clock()
-        self._worked_s = 0.0
         self._index = _Index(self._is_born)
         self._linked: dict[tuple[int, int], int] = {}
         """The row in `links` of each link that is still active."""
         self._links_made = 0
         self._standing = Liveness()
         self._shown: dict[str, str] = {}
-        self._accounts = Accounts()
+        self._scores: dict[str, schema.Scores | None] = {}
         self._verdicts: list[tuple[int, RunVerdict]] = [
             (0, RunVerdict(title=VERDICTS["unknown"][0]))
         ]
@@ -242,7 +235,7 @@ class Timeline:
     @property
     def is_stand_in(self) -> bool:
         """Whether the run only tests the protocol, without training networks."""
-        virtual = self.settings.get("virtual") if self.is_virtual else None
+        virtual = self.history.settings.get("virtual") if self.is_virtual else None
         return isinstance(virtual, dict) and virtual.get("train", "networks") != "networks"
 
     def index(self, node: str) -> int | None:
@@ -295,28 +288,33 @@ class Timeline:
 
     # -- records -----------------------------------------------------------------------------------
 
-    def add(self, record: Record) -> None:
+    def add(self, *records: Record) -> None:
+        """Takes the next records of the log."""
+        drops = self.state.count(records)
+        for place, record in enumerate(records):
+            self._add(record, drops.get(place))
+
+    def _add(self, record: Record, drop: Drop | None) -> None:
         at_s = self._clock.at_s(record)
         if at_s <= self.end_s:
             # Keep times strictly increasing, so that a moment identifies its records exactly.
             at_s = self.end_s + max(math.ulp(self.end_s), TICK_S)
-        self.end_s, self.wall = at_s, record.wall
+        self.end_s = at_s
         self._times.append(at_s)
         kind, node, history = record.kind, record.node, self.history
-        if self._unjudged > self._judged_in_all // _VERDICTS and kind not in (
-            "scores",
-            "evaluated",
-        ):
+        is_due = self._unjudged > self._judged_in_all // _VERDICTS
+        if is_due and kind not in ("scores", "evaluated"):
             self._verdicts.append((self.count, history.verdict(is_live=True)))
             self._unjudged, self._judged_in_all = 0, self._judged_in_all + self._unjudged
-        before = history.latest.current.get(node)
-        history.add(record)
-        if (take := self._handlers.get(kind)) is not None:
-            take(record.node, record.body)
-        if kind not in _BEFORE_START:
-            self._worked_s = at_s
+        self.state.follow(record)
+        if kind in VECTORS:
+            self._vector(kind, node, record.body, drop)
+        else:
+            self.costs.add((self.count, history.spent_s, self.state.other_bytes))
+            if (take := self._handlers.get(kind)) is not None:
+                take(node, record.body)
         if kind in OF_SCORES:
-            self._scored(node, before)
+            self._scored(node)
         if (node in history.diverged) != (node in self._diverged):
             self._diverge(node)
         self._unjudged += kind in OF_SCORES or kind == "peer_lost"
@@ -328,21 +326,16 @@ class Timeline:
             for table in self._tables:
                 table.settle()
 
-    def _handlers_by_kind(self) -> Mapping[str, Callable[[str, Any], None]]:
+    def _handlers_by_kind(self) -> Mapping[str, Callable[[str, Any], object]]:
         """Handlers by record kind; a lookup is faster than `match` over millions of records."""
         return {
-            "vector_sent": self._sent,
-            "vector_received": self._received,
-            "vector_mixed": self._mixed,
-            "vector_judged": self._judged,
-            "vector_dropped": self._dropped,
             "round_finished": self._round_finished,
             "consensus": self._consensus,
             "samples_saved": self._samples_saved,
             "peer_joined": self._peer_joined,
             "peer_lost": self._peer_lost,
             "run_started": self._run_started,
-            "node_started": self._node_started,
+            "node_started": lambda node, _: self._first_rounds.pop(node, None),
             "node_stopped": self._node_stopped,
             "checkpoint_saved": self._networks_saved,
             "scores": self._networks_saved,
@@ -361,10 +354,10 @@ class Timeline:
             self.links.add((self.count, *pair))
 
     def _update_status(self, record: Record) -> None:
-        """Adds a `statuses` row for each node whose status (such as dead) `record` changes."""
+        """Adds a `statuses` row for each node whose status changes, or that restarts."""
         for node in self._standing.add(record):
             status = self._standing.status(node)
-            if self._shown.get(node, "waiting") != status:
+            if self._shown.get(node, "waiting") != status or record.kind == "node_started":
                 self._shown[node] = status
                 self.statuses.add((self.count, self._index[node], STATUSES.index(status)))
                 if self.is_lockstep and status != "dead":
@@ -376,51 +369,20 @@ class Timeline:
         This is the case when federated averaging is simulated synchronously.
         """
         hub = self.index(COORDINATOR)
-        if hub is not None and COORDINATOR not in self.started:
+        if hub is not None and COORDINATOR not in self.history.ends:
             self.statuses.add((self.count, hub, STATUSES.index(status)))
 
     # -- vectors -----------------------------------------------------------------------------------
 
-    def _sent(self, node: str, body: schema.VectorSent) -> None:
-        self._accounts.sent(node, body)
-        self._add_vector(node, body.peer, SENT, body)
-
-    def _received(self, node: str, body: schema.VectorReceived) -> None:
-        if self._accounts.received(node, body):
-            self._add_vector(body.peer, node, FOUND, body)
-        self._add_vector(body.peer, node, RECEIVED, body)
-
-    def _mixed(self, node: str, body: schema.VectorMixed) -> None:
-        self._accounts.used(node, body)
-        self._add_vector(body.peer, node, MIXED, body)
-
-    def _judged(self, node: str, body: schema.VectorJudged) -> None:
-        self._accounts.used(node, body)
-        self._add_vector(body.peer, node, JUDGED, body)
-
-    def _dropped(self, node: str, body: schema.VectorDropped) -> None:
-        """Adds a dropped weight transfer to the tables once, even if both nodes logged it."""
-        if body.purpose in UNRECORDED:
-            return
-        match self._accounts.dropped(node, body):
-            case Drop.GIVEN_UP:
-                self._add_vector(node, body.peer, DROPPED, body)
-            case Drop.REFUSED:
-                self._add_vector(body.peer, node, DROPPED, body)
-            case Drop.DISCARDED:
-                self._add_vector(body.peer, node, DISCARDED, body)
-            case Drop.KNOWN | Drop.COPY:
-                pass
-
-    def _add_vector(self, sender: str, receiver: str, step: int, body: AnyVector) -> None:
-        ends = self._index[sender], self._index[receiver]
-        nets = ("G" in body.nets) + 2 * (
-            "D" in body.nets
-        )  # a refused vector may list them in any order
-        staleness = UNKNOWN
-        if body.staleness_rounds is not None:
-            staleness = _whole(body.staleness_rounds)
-        self.vectors.add((self.count, *ends, step, nets, _whole(body.bytes or 0), staleness))
+    def _vector(self, kind: str, node: str, body: Any, drop: Drop | None) -> None:
+        """Adds a row for each event of a vector. A drop has one, even if both ends log it."""
+        is_own = kind == "vector_sent" or drop is Drop.GIVEN_UP
+        way = (node, body.peer) if is_own else (body.peer, node)
+        nets = ("G" in body.nets) + 2 * ("D" in body.nets)  # a refused one may have any list
+        for step in (_STEP_OF.get(drop), _STEP_OF.get(kind)):
+            if step is not None:
+                ends = self._index[way[0]], self._index[way[1]]
+                self.vectors.add((self.count, *ends, step, nets, _whole(body.bytes or 0)))
 
     def _traffic(self, node: str, body: schema.Traffic) -> None:
         for kind, is_sent, tally in counted_in(body):
@@ -441,8 +403,7 @@ class Timeline:
             done = max(done, _whole(int(of_run)))
         first_round, first, first_s = self._first_rounds.setdefault(node, (round_, done, at_s))
         round_s = (at_s - first_s) / (round_ - first_round) if round_ > first_round else _NAN
-        times = at_s, (self.wall - self._first_wall).total_seconds(), at_s - first_s, round_s
-        figures = *losses, *times, _number(body.used_s)
+        figures = *losses, at_s, at_s - first_s, round_s, _number(body.used_s)
         self.rounds.add((self.count, self._index[node], round_, done, first, *figures))
         if not self.is_virtual:
             self.round_s = (body.train_s or 0.0) if math.isnan(round_s) else round_s
@@ -452,20 +413,8 @@ class Timeline:
         self._diverged ^= {node}
         self._unjudged += 1
         self.divergences.add((self.count, self._index[node], node in self._diverged))
-        if node in self._diverged and node not in self.hostile:
+        if node in self._diverged and node not in self.history.hostile:
             self.chronicle.tell_divergence(node, self.count, self.end_s)
-
-    def _node_started(self, node: str, _: schema.NodeStarted) -> None:
-        self._note_restart(node)
-        self.started.add(node)
-        self._first_rounds.pop(node, None)
-
-    def _note_restart(self, node: str) -> None:
-        """Records a restart if `node` has started before, and how long the run was paused."""
-        if node in self.started:
-            silent_s = self.end_s - self._worked_s
-            is_pause = silent_s > PAUSE_S and not (self.is_virtual or self.is_lockstep)
-            self.restarts.add((self.count, self._index[node], silent_s * is_pause))
 
     def _node_stopped(self, node: str, body: schema.NodeStopped) -> None:
         if body.reason != "crash":
@@ -486,15 +435,16 @@ class Timeline:
         what = self.count + 1, _whole(iterations), is_sampled
         self.pictures.add((self.count, self._index[node], *what))
 
-    def _scored(self, node: str, before: schema.Scores | None) -> None:
-        """Adds a row to `scores` if a node's current scores are no longer `before`.
+    def _scored(self, node: str) -> None:
+        """Adds a row to `scores` if a node's current scores have changed.
 
         They change when the node is scored, and when a crash or restart undoes some of its
         training.
         """
         body = self.history.latest.current.get(node)
-        if body is before:
+        if body is self._scores.get(node):
             return
+        self._scores[node] = body
         fid, ms = (None, None) if body is None else (body.fid, body.ms)
         ms = ms if "ms" in metrics_of(self.scorer) else None
         scored = _NAN if body is None else _whole(body.iterations)
@@ -516,7 +466,7 @@ class Timeline:
             columns=body.columns,
         )
         is_matrix = (
-            self.is_lockstep and COORDINATOR in self._index and COORDINATOR not in self.started
+            self.is_lockstep and COORDINATOR in self._index and COORDINATOR not in self.history.ends
         )
         if is_matrix and COORDINATOR != node == next(iter(self.samples)):
             self._samples_saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
@@ -529,7 +479,7 @@ class Timeline:
 
         Edges to nodes that left cleanly stay, or a finished run would be drawn without any edges.
         """
-        has_views = has_partial_views(self.settings, len(self._index))
+        has_views = has_partial_views(self.history.settings, len(self._index))
         if body.reason in ("detached", "silent") and has_views:
             one, other = self._index.get(node, -1), self._index.get(body.peer, -1)
             link = self._linked.pop((min(one, other), max(one, other)), None)
@@ -537,13 +487,11 @@ class Timeline:
                 self.unlinks.add((self.count, link))
 
     def _run_started(self, node: str, body: schema.RunStarted) -> None:
-        if not self.starts:
-            self._first_wall, self.is_virtual = self.wall, body.time == "virtual"
-            self.is_lockstep = not (node or self.is_virtual)
         self.starts.append((self.count, body))
-        self.settings = self.settings or body.config
-        self.traits = traits_of(self.settings.get("algorithm"))
-        self.scorer = scorer_of(self.settings)
+        self.is_virtual = self.history.is_virtual
+        self.is_lockstep = not (node or self.is_virtual)
+        self.traits = traits_of(self.history.settings.get("algorithm"))
+        self.scorer = scorer_of(self.history.settings)
 
 
 class _Index(dict[str, int]):

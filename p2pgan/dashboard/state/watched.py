@@ -163,10 +163,10 @@ class WatchedRun:
     def __init__(self, name: str, log: Log, clock: Callable[[], float] = time.time) -> None:
         self.name, self.log, self._clock = name, log, clock
         overlay = _overlay_of(log)
-        self.timeline, self.places = Timeline(overlay), Places(overlay)
+        self.timeline, self.places = Timeline(log, overlay), Places(overlay)
         self.sites = self.timeline.chronicle.names = site_names(log)
-        self.whole = RunState(named(log))
-        """The figures of the whole log so far, as every other view has them."""
+        self.whole = RunState(named(log)) if self.sites else self.timeline.state
+        """The reading whose sentences call the sites by name, while the page knows them by id."""
         self._growing = GrowingLog(log)
         self._reading: Iterator[Record] | None = None
         self._failure: RecordError | None = None
@@ -207,9 +207,9 @@ class WatchedRun:
         self._reading = self._reading or self._growing.news()
         try:
             while records := [*islice(self._reading, AT_ONCE)]:
-                for record in records:
-                    self.timeline.add(record)
-                self.whole.add([*retold(self.whole.log, iter(records))])
+                self.timeline.add(*records)
+                if self.sites:
+                    self.whole.add([*retold(self.whole.log, iter(records))])
                 if len(records) == AT_ONCE:
                     yield
         except RecordError as error:
@@ -253,7 +253,7 @@ class WatchedRun:
 
     def settings(self) -> dict[str, Any]:
         """Returns all settings with the overlay and the clock, also before anything is logged."""
-        settings = self.timeline.settings
+        settings = self.timeline.history.settings
         if not settings and isinstance(self.log, RunDirectory):
             with suppress(P2PGanError):
                 settings = current(self.log.read_run_toml())
@@ -265,8 +265,8 @@ class WatchedRun:
         shown = shared_settings({key: settings[key] for key in SETTINGS if key in settings})
         if run.scorer:
             shown["scorer"] = run.scorer
-        if len(run.started) == 1 and not (run.is_virtual or run.is_lockstep or self.is_live):
-            (shown["site"],) = run.started
+        if len(run.history.ends) == 1 and not (run.is_virtual or run.is_lockstep or self.is_live):
+            (shown["site"],) = run.history.ends
         if metrics := run.history.task_metrics():
             shown["metric"] = shown_metrics(run.scorer, metrics)["fid"].title
         if "dataset" in shown:

@@ -212,12 +212,12 @@ def quality_head(quality: Mapping[str, Any]) -> str:
 
 
 def _matrix_text(counted: VectorTally, what: What) -> str:
-    matrix = matrix_of(counted, what)
+    nodes = counted.nodes()
     rows = [
         [node, *(_cell(value, what) for value in row)]
-        for node, row in zip(matrix.nodes, matrix.values_NN.tolist(), strict=True)
+        for node, row in zip(nodes, matrix_of(counted, what, nodes).tolist(), strict=True)
     ]
-    return table(["from \\ to", *matrix.nodes], rows)
+    return table(["from \\ to", *nodes], rows)
 
 
 def _cell(value: float, what: What) -> str:
@@ -231,16 +231,16 @@ def _shaded_text(counted: VectorTally, what: What) -> str:
 
     Cells are digits if all values are integers from 0 to 9, and shaded blocks otherwise.
     """
-    matrix = matrix_of(counted, what)
+    nodes = counted.nodes()
     nothing = None if what == "staleness" else 0.0
     rows = [
         [None if value != value or value == nothing else value for value in row]
-        for row in matrix.values_NN.tolist()
+        for row in matrix_of(counted, what, nodes).tolist()
     ]
     known = [value for row in rows for value in row if value is not None]
     are_digits = all(value in range(10) for value in known)
     most = max(known, default=0.0)
-    width = max(len(printable(node)) for node in matrix.nodes)
+    width = max(len(printable(node)) for node in nodes)
     head = f"{what} from each node (row) to each (column, in the same order)"
     lines = [
         f"{printable(node):<{width}}  "
@@ -248,7 +248,7 @@ def _shaded_text(counted: VectorTally, what: What) -> str:
             "·" if value is None else str(int(value)) if are_digits else _shade(value, most)
             for value in row
         )
-        for node, row in zip(matrix.nodes, rows, strict=True)
+        for node, row in zip(nodes, rows, strict=True)
     ]
     if are_digits:
         return "\n".join([head, "", *lines])

@@ -63,6 +63,8 @@ class Drop(Enum):
     """The other end has already recorded its outcome."""
     COPY = auto()
     """A duplicate of a received vector."""
+    UNDONE = auto()
+    """No drop, but the receipt of a vector that its sender had abandoned."""
 
 
 class OpenVector(msgspec.Struct, frozen=True, kw_only=True):

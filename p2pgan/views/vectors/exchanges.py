@@ -150,7 +150,7 @@ class VectorTally:
         self._mixed: Counter[tuple[str, str, int | None]] = Counter()
         """Pending counts by sender, receiver, and size or staleness."""
         accounts = self._accounts
-        self._follow: dict[str, Callable[[str, Any], None]] = {
+        self._follow: dict[str, Callable[[str, Any], Drop | None]] = {
             SENT: accounts.sent,
             RECEIVED: self._follow_received,
             MIXED: accounts.used,
@@ -164,8 +164,8 @@ class VectorTally:
         """Counts one log record. Pass every record, since node starts and stops matter too."""
         self.add_all([record])
 
-    def add_all(self, records: Sequence[Record]) -> None:
-        """Counts a batch of records in order.
+    def add_all(self, records: Sequence[Record]) -> dict[int, Drop]:
+        """Counts a batch of records in order, and returns the drops by their places in it.
 
         This is the hot loop for long logs, hence `Counter.update` and a lookup instead of `match`.
         """
@@ -176,9 +176,11 @@ class VectorTally:
         self._sent.update([(n, b.peer, b.bytes) for k, n, b in bodies if k == SENT])
         self._received.update([(b.peer, n, b.bytes) for k, n, b in bodies if k == RECEIVED])
         self._mixed.update([(b.peer, n, b.staleness_rounds) for k, n, b in bodies if k == MIXED])
-        for kind, node, body in bodies:
-            if (follow := self._follow.get(kind)) is not None:
-                follow(node, body)
+        return {
+            place: drop
+            for place, (kind, node, body) in enumerate(bodies)
+            if (follow := self._follow.get(kind)) and (drop := follow(node, body))
+        }
 
     def _is_wanted(self, record: Record) -> bool:
         """Returns `False` for a transfer's record that the `nets` or `rounds` filter excludes."""
@@ -207,9 +209,10 @@ class VectorTally:
         for counted in (self._sent, self._received, self._mixed):
             counted.clear()
 
-    def _follow_received(self, node: str, body: schema.VectorReceived) -> None:
+    def _follow_received(self, node: str, body: schema.VectorReceived) -> Drop | None:
         if reason := self._accounts.received(node, body):
             self._count_undelivered(body.peer, node, reason, -1)
+        return Drop.UNDONE if reason else None
 
     def _count_undelivered(self, sender: str, receiver: str, reason: str, count: int = 1) -> None:
         self._edge(sender, receiver).dropped += count
@@ -220,13 +223,13 @@ class VectorTally:
         self._edge(body.peer, node).judged += 1
         self._accounts.used(node, body)
 
-    def _count_dropped(self, node: str, body: schema.VectorDropped) -> None:
+    def _count_dropped(self, node: str, body: schema.VectorDropped) -> Drop | None:
         if body.purpose in UNRECORDED:
             if not self._accounts.is_from(node, body.exchange):  # a sender repeats the refusal
                 self.refused[body.purpose, body.reason] += 1
             self._named.add(body.peer)
-            return
-        match self._accounts.dropped(node, body):
+            return None
+        match drop := self._accounts.dropped(node, body):
             case Drop.GIVEN_UP:
                 self._count_undelivered(node, body.peer, body.reason)
             case Drop.REFUSED:
@@ -237,8 +240,7 @@ class VectorTally:
                 self.unused[body.peer, node, body.reason] += 1
             case Drop.COPY:
                 self.copies += 1
-            case Drop.KNOWN:
-                pass
+        return drop
 
     def _edge(self, sender: str, receiver: str) -> Edge:
         key = sender, receiver
@@ -307,16 +309,6 @@ class VectorTally:
         return self._accounts.loose(self.writers)
 
 
-class ExchangeMatrix(msgspec.Struct, frozen=True, kw_only=True):
-    """A sender-by-receiver matrix of one statistic of weight transfers, such as count or bytes."""
-
-    what: What
-    nodes: list[str]
-    """Ids in the order of rows and columns."""
-    values_NN: "npt.NDArray[np.float64]"
-    """Row: sender, column: receiver. Staleness is NaN where nothing was mixed."""
-
-
 def rounds_of(text: str) -> range:
     """Parses an inclusive range of rounds: `10:20`, `10:`, `:20` or `7`.
 
@@ -351,15 +343,15 @@ def tally(log: Log, nets: Nets | None = None, rounds: range | None = None) -> Ve
     return counted
 
 
-def matrix_of(counted: VectorTally, what: What) -> ExchangeMatrix:
-    """Returns the statistic `what` of already counted transfers as a sender-by-receiver matrix."""
+def matrix_of(counted: VectorTally, what: What, nodes: Sequence[str]) -> "npt.NDArray[np.float64]":
+    """Returns a statistic of the transfers, with a row for each sender and a column for each
+    receiver among `nodes`. Staleness is NaN where nothing was mixed."""
     import numpy as np
 
-    nodes = counted.nodes()
     place = {node: index for index, node in enumerate(nodes)}
     nothing = np.nan if what == "staleness" else 0.0
     values_NN = np.full((len(nodes), len(nodes)), nothing)
     for edge in counted.edges():
         if (value := getattr(edge, _FIELDS.get(what, what))) is not None:
             values_NN[place[edge.sender], place[edge.receiver]] = value
-    return ExchangeMatrix(what=what, nodes=nodes, values_NN=values_NN)
+    return values_NN

@@ -6,6 +6,7 @@ import signal
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -32,7 +33,7 @@ from p2pgan.record.outcome import Facts, assess
 from p2pgan.record.problems import INCOMPLETE
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import NodeStarted, NodeStopped, Problem, RoundFinished, Scores
+from p2pgan.record.schema import NodeStarted, NodeStopped, Problem, RoundFinished, Scores, kind_of
 from tests.sim.lockstep.untrained import small_plan
 
 POLICY = RestartPolicy(when="on-failure", most=2)
@@ -305,7 +306,11 @@ def test_progress_sums_iterations_averages_scores_and_waits_for_the_slowest(mock
             *rounds,
             Scores(round=3, iterations=3 * pace, fid=pace, ms=pace / 10, samples=1),
         ]
-        records = [SimpleNamespace(body=body, time_s=10.0 * at) for at, body in enumerate(bodies)]
+        head = {"node": child.node, "wall": datetime.now(UTC)}
+        records = [
+            SimpleNamespace(body=body, kind=kind_of(type(body)), time_s=10.0 * at, **head)
+            for at, body in enumerate(bodies)
+        ]
         child.follower = Mock(**{"poll.return_value": records})
     found = watched_once(family)
     assert (found.iterations, found.iterations_total, found.ready) == (90, 200, 2)

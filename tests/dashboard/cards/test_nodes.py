@@ -1,6 +1,7 @@
 """One node by itself, and all by pairs."""
 
-from typing import Any, get_args
+from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pytest
@@ -21,8 +22,6 @@ from p2pgan.record.schema import (
 )
 from p2pgan.record.schema import VectorSent as Sent
 from p2pgan.types import Net
-from p2pgan.views.vectors.exchanges import What, tally
-from p2pgan.views.vectors.exchanges import matrix_of as counted_matrix
 
 GD: list[Net] = ["G", "D"]
 
@@ -41,14 +40,6 @@ def watched(run):
     for _ in found.look():
         pass
     return found
-
-
-@pytest.mark.sampled
-@pytest.mark.parametrize("what", get_args(What))
-def test_the_matrix_is_that_of_inspection(run, watched, what):
-    theirs, ours = counted_matrix(tally(run.directory), what), matrix_of(watched.timeline, what)
-    assert ours["ids"] == theirs.nodes
-    np.testing.assert_array_equal(ours["values"], theirs.values_NN)
 
 
 def test_a_node_has_curves_and_peers(watched):
@@ -95,7 +86,7 @@ def test_the_matrix_tells_mean_staleness_and_drops_by_sender_and_receiver(watche
 
 
 def mix(say, *held):
-    timeline = Timeline()
+    timeline = Timeline(Path())
     for index, (names, shard) in enumerate(held):
         node = str(index)
         start = RunStarted(config={}, versions={}, shards={node: shard}, class_names=names)

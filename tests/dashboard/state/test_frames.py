@@ -1,6 +1,7 @@
 """Any moment of a run, and what differs between two."""
 
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -53,7 +54,7 @@ def timeline(say):
         (2, "a", scored(4.0, 2)),
         (2, "", Consensus(round=2, g=0.5, distances={"a": 0.25, "b": 0.75})),
     ]
-    timeline = Timeline()
+    timeline = Timeline(Path())
     for at_s, node, body in lines:
         timeline.add(say(node, body, at_s))
     return timeline
@@ -83,7 +84,7 @@ def test_a_moment_has_the_last_word_of_each_node(timeline):
 
 def test_a_vector_is_of_no_use_once_at_most(say):
     """Both ends may say so, one that was given up may come all the same, and copies are refused."""
-    timeline = Timeline()
+    timeline = Timeline(Path())
     for exchange, *steps in (
         ("a.0.1", "sent", "given up", "refused"),
         ("a.0.2", "sent", "given up", "received", "repeated", "mixed"),
@@ -160,7 +161,7 @@ def test_flights_are_what_was_sent_and_dropped(timeline):
 
 
 def test_of_many_flights_some_are_shown_and_all_counted(say):
-    timeline = Timeline()
+    timeline = Timeline(Path())
     for number in range(1000):
         body = VectorSent(peer="b", round=1, nets=["D"], exchange=str(number), bytes=1)
         timeline.add(say("a", body))
@@ -174,7 +175,7 @@ def test_of_many_flights_some_are_shown_and_all_counted(say):
 def test_what_became_of_vectors_adds_up_as_in_the_summary(say):
     """One came though its sender had given it up; one came twice, and was of no use."""
     fields: dict[str, Any] = {"round": 1, "nets": ["G"]}
-    timeline = Timeline()
+    timeline = Timeline(Path())
     for node, body in (
         ("a", VectorSent(peer="b", exchange="a.1.1", bytes=9, **fields)),
         ("a", VectorDropped(peer="b", exchange="a.1.1", reason="peer_lost", **fields)),

@@ -1,5 +1,6 @@
 """Records as tables of numbers."""
 
+from pathlib import Path
 from typing import Any
 
 import networkx as nx
@@ -11,7 +12,6 @@ from p2pgan.dashboard.state.timeline import (
     DROPPED,
     RECEIVED,
     SENT,
-    UNKNOWN,
     WHOLE_MAX,
     Rows,
     Timeline,
@@ -34,7 +34,7 @@ from p2pgan.types import NETS
 
 def test_a_moment_says_exactly_which_records_it_has(say):
     """Records of one instant too: who has seen some of them is sent the others."""
-    run = Timeline()
+    run = Timeline(Path())
     for node in "abcd":
         run.add(say(node, NodeStarted(), 5.0))
     moments = [run.at_s(record) for record in range(4)]
@@ -44,7 +44,7 @@ def test_a_moment_says_exactly_which_records_it_has(say):
 
 
 def test_daemons_are_on_the_wall_clock_and_simulators_on_their_own(say):
-    daemons, simulator = Timeline(), Timeline()
+    daemons, simulator = Timeline(Path()), Timeline(Path())
     late = say("b", NodeStarted(), 3.0)
     for run, first in (
         (daemons, say("a", NodeStarted(), 1.0)),
@@ -56,7 +56,7 @@ def test_daemons_are_on_the_wall_clock_and_simulators_on_their_own(say):
 
 
 def test_a_simulation_that_is_taken_up_again_goes_on_where_it_was(say):
-    run = Timeline()
+    run = Timeline(Path())
     started = RunStarted(config={}, versions={})
     for body, time_s in ((started, 1), (NodeStarted(), 9), (started, 2), (NodeStarted(), 5)):
         run.add(say("", body, time_s))
@@ -64,7 +64,7 @@ def test_a_simulation_that_is_taken_up_again_goes_on_where_it_was(say):
 
 
 def test_nodes_and_edges_come_in_the_order_in_which_they_are_named(say):
-    run = Timeline(Overlay("two", nx.Graph([("b", "a")])))
+    run = Timeline(Path(), Overlay("two", nx.Graph([("b", "a")])))
     run.add(say("a", PeerJoined(peer="b")))
     run.add(say("c", NodeStarted()))  # says nothing that has a number
     run.add(say("a", PeerJoined(peer="c")))
@@ -74,7 +74,7 @@ def test_nodes_and_edges_come_in_the_order_in_which_they_are_named(say):
 
 
 def test_a_drop_is_on_the_way_from_whoever_sent_it(say):
-    run = Timeline()
+    run = Timeline(Path())
     fields: dict[str, Any] = {"round": 1, "nets": list(NETS)}
     for node, body in (
         ("a", VectorSent(peer="b", exchange="1", bytes=9, **fields)),
@@ -93,13 +93,13 @@ def test_a_drop_is_on_the_way_from_whoever_sent_it(say):
 
 def test_a_peer_may_name_any_round_and_networks(say):
     """It is in the log of whoever got its vector."""
-    run = Timeline()
+    run = Timeline(Path())
     fields: dict[str, Any] = {"peer": "a", "round": 2**62, "nets": ["G"], "exchange": "a.0.1"}
     run.add(say("b", VectorReceived(bytes=2**62, **fields)))
     run.add(say("b", VectorMixed(staleness_rounds=5 - 2**62, **fields)))
     run.add(say("b", VectorDropped(reason="nets", **fields | {"nets": ["D", "G", "G"]})))
     run.add(say("a", RoundFinished(round=2**62, iterations=1)))
-    assert run.vectors.between(0, 9)["staleness"].tolist()[:2] == [UNKNOWN, -WHOLE_MAX]
+    assert run.vectors.between(0, 9)["bytes"][0] == WHOLE_MAX
     assert run.vectors.between(0, 9)["nets"].tolist() == [1, 1, 3]
     assert run.rounds.between(0, 9)["round"].tolist() == [WHOLE_MAX]
 

@@ -15,21 +15,21 @@ from p2pgan.views.vectors.exchanges import matrix_of, tally
 
 
 def test_the_matrix_counts_what_arrived(run):
-    matrix = matrix_of(tally(run), "count")
+    matrix = matrix_of(tally(run), "count", tally(run).nodes())
     assert tally(run).nodes() == ["a", "b", "c"]
-    npt.assert_array_equal(matrix.values_NN, [[0, 2, 0], [0, 0, 1], [0, 0, 0]])
+    npt.assert_array_equal(matrix, [[0, 2, 0], [0, 0, 1], [0, 0, 0]])
 
 
 def test_the_matrix_of_bytes(run):
     npt.assert_array_equal(
-        matrix_of(tally(run), "bytes").values_NN, [[0, 200, 0], [0, 0, 100], [0, 0, 0]]
+        matrix_of(tally(run), "bytes", tally(run).nodes()), [[0, 200, 0], [0, 0, 100], [0, 0, 0]]
     )
 
 
 def test_the_matrix_of_staleness_is_a_mean_over_what_was_mixed(run):
     nan = np.nan
     npt.assert_array_equal(
-        matrix_of(tally(run), "staleness").values_NN,
+        matrix_of(tally(run), "staleness", tally(run).nodes()),
         [[nan, 1, nan], [nan, nan, nan], [nan, nan, nan]],
     )
 
@@ -110,9 +110,9 @@ def test_what_is_not_recorded_one_by_one_has_refusals_of_its_own(tmp_path, write
 def test_the_log_of_one_node_knows_its_own_side(tmp_path, lines, write):
     path = tmp_path / "events.jsonl"
     write(path, [line for line in lines if line[0] == "b"])
-    matrix = matrix_of(tally(path), "count")
+    matrix = matrix_of(tally(path), "count", tally(path).nodes())
     assert tally(path).nodes() == ["a", "b", "c"]
-    npt.assert_array_equal(matrix.values_NN, [[0, 2, 0], [0, 0, 0], [0, 0, 0]])
+    npt.assert_array_equal(matrix, [[0, 2, 0], [0, 0, 0], [0, 0, 0]])
 
 
 def test_a_log_that_is_not_there_is_an_error(tmp_path):
