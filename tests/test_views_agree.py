@@ -1,6 +1,8 @@
 """All views of a run tell the same progress, score, traffic, time and outcome."""
 
 import html
+import json
+import math
 import os
 import random
 import re
@@ -9,8 +11,11 @@ from datetime import UTC, datetime
 import pytest
 
 from p2pgan import open as open_run
+from p2pgan.comparison.curves import read_curve
 from p2pgan.dashboard.cards.glance import glance
-from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.dashboard.run_list import Catalog, Overview
+from p2pgan.dashboard.state.watched import Playback, WatchedRun
+from p2pgan.record.history import RunHistory
 from p2pgan.record.problems import traffic_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.wording import bytes_text, duration_text, figure_text
@@ -67,6 +72,40 @@ def assert_views_agree(run, ending):
         assert f"FID, in the end {figure_text(seen.fid)}" in source
         figures.append(figure_text(seen.fid))
     assert [(one, text[:9]) for one in figures for text in texts if one not in text] == []
+    assert_playback_ends_at(summary, watched)
+    assert_curve_of_a_comparison_is_that_of(summary, run)
+
+
+def assert_playback_ends_at(summary, watched):
+    player, frames = Playback(watched, 0, watched.timeline.end_s / 7, 0), []
+    while not player.is_over:
+        frames.append(player.frame(len(frames) + 1))
+    counts = ("sent", "received", "mixed", "discarded", "dropped")
+    totals = {name: getattr(summary, name) for name in counts} | {"bytes": summary.bytes_sent}
+    assert frames[-1]["totals"] == totals
+    fids = [point[1] for frame in frames for point in frame["points"].get("fid", ())]
+    if "fid" in summary.scores:
+        assert fids[-1] == pytest.approx(summary.scores["fid"]["mean"])
+
+
+def assert_curve_of_a_comparison_is_that_of(summary, run):
+    curve = read_curve(run, 1)
+    trained = [(one.iterations, one.fid) for one in curve.points if one.is_trained]
+    shown = [(one.iterations, one.fid.mean) for one in summary.curves.scores]
+    assert trained[:-1] == shown[:-1]
+    assert curve.at_end["fid"] == {node.node: node.fid for node in summary.counted}
+    for end in curve.points[-1:]:
+        assert (end.iterations, end.fid) == shown[-1]
+        assert end.bytes_per_node == summary.payload_bytes
+
+
+def assert_progress_is_on_the_curve(run, progress):
+    """A line shows a scoring during the training, or the run's score."""
+    history = RunHistory.of(run)
+    points = [*history.curve.points().values(), *history.points()]
+    told = re.findall(r"(?m)^(?:iteration|virtual time) .*?: FID ([\d.]+)", progress)
+    assert {*told} <= {f"{point.fid.mean:.1f}" for point in points}
+    assert told or not history.counted()
 
 
 @pytest.mark.slow
@@ -77,3 +116,28 @@ def test_all_views_of_a_simulation_with_faults_agree(seed, tmp_path, monkeypatch
     result = p2pgan(f"{command_of(seed)} --out {tmp_path / 'run'}")
     assert 5 <= len(result.stdout.splitlines()) <= 8, result.output
     assert_views_agree(RunDirectory(tmp_path / "run"), result.stdout)
+    assert_progress_is_on_the_curve(RunDirectory(tmp_path / "run"), result.stderr)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "clock", ["lockstep", "virtual --set virtual.speeds=classes:0.5x1,0.5x0.3"]
+)
+def test_a_comparison_and_its_dashboard_agree_with_its_runs(clock, tmp_path, monkeypatch):
+    monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *_: [])
+    monkeypatch.setattr("p2pgan.comparison.results.publish", lambda *_: None)
+    monkeypatch.setattr("p2pgan.dashboard.run_list.READING_S", math.inf)
+    small = "-i 20 --exchange-every 5 --set score.samples=32 --set score.final_samples=0"
+    grid = f"--algorithms gossip,md-gan --nodes 2 --seeds 2 --clock {clock} --out {tmp_path}"
+    cells = json.loads(p2pgan(f"compare {grid} {small} --json").stdout)["cells"]
+    overview = Overview(Catalog([tmp_path]))
+    groups = overview.comparison(overview.everything()["comparisons"][0])["groups"]
+    for cell, group in zip(cells, groups, strict=True):
+        for row in cell["runs"]:
+            summary = summarise(run := RunDirectory(tmp_path / "runs" / row["run"]))
+            assert row["figures"]["scores.fid.mean"] == pytest.approx(summary.verdict.fid.mean)
+            assert row["figures"]["traffic.bytes_per_node"] == summary.payload_bytes / 2
+            assert_curve_of_a_comparison_is_that_of(summary, run)
+        fid = cell["figures"]["scores.fid.mean"]
+        ends = [fid["median"], fid["min"], fid["max"]]
+        assert group["curves"]["fid"][-1][1:] == pytest.approx(ends)

@@ -17,10 +17,12 @@ from p2pgan.record.schema import (
     UNRECORDED,
     Record,
     RunStarted,
+    Scores,
     Traffic,
     VectorSent,
 )
 from p2pgan.record.scores import Classes, ScorePoint, recognition_statistics
+from p2pgan.types import COORDINATOR
 from p2pgan.views.summary import ConsensusPoint, RunState
 
 Score = Literal["fid", "ms"]
@@ -83,24 +85,37 @@ Curves = Mapping[str, Sequence[Curve]]
 
 
 class _Payload:
-    """Counts the bytes of networks, images and feedback by their round, or their virtual time."""
+    """Counts the bytes of networks, images and feedback by their round and their virtual time."""
 
     def __init__(self) -> None:
-        self._bytes: Counter[float] = Counter()
+        self._by_round, self._by_time = Counter[int](), Counter[float]()
+        self._rounds: dict[float, int] = {}
+        """The round of each of a coordinator's scores, by its time."""
         self._is_virtual = False
 
     def add(self, record: Record) -> None:
         match body := record.body:
             case VectorSent():
-                self._bytes[record.time_s if self._is_virtual else body.round] += body.bytes
+                self._count(body.round, record.time_s, body.bytes)
             case Traffic():
                 sizes = (body.sent[kind].payload_bytes for kind in UNRECORDED if kind in body.sent)
-                self._bytes[record.time_s if self._is_virtual else body.round] += sum(sizes)
+                self._count(body.round, record.time_s, sum(sizes))
+            case Scores() if record.node == COORDINATOR:
+                self._rounds[record.time_s] = body.round
             case RunStarted():
                 self._is_virtual = body.time == "virtual"
 
-    def until(self, moment: float) -> int:
-        return sum(size for at, size in self._bytes.items() if at <= moment)
+    def _count(self, round_: int, time_s: float, size_bytes: int) -> None:
+        self._by_round[round_] += size_bytes
+        self._by_time[time_s if self._is_virtual else 0.0] += size_bytes
+
+    def in_rounds(self, last: int) -> int:
+        return sum(size for round_, size in self._by_round.items() if round_ <= last)
+
+    def until(self, time_s: float) -> int:
+        if time_s in self._rounds:  # a coordinator begins its next round at the same instant
+            return self.in_rounds(self._rounds[time_s])
+        return sum(size for at_s, size in self._by_time.items() if at_s <= time_s)
 
 
 def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
@@ -141,7 +156,7 @@ def _in_rounds(state: RunState, payload: _Payload) -> Iterator[Point]:
             round=round_,
             iterations=made,
             is_trained=made > before,
-            bytes_per_node=payload.until(round_),
+            bytes_per_node=payload.in_rounds(round_),
             forgotten=_forgotten(looks.get(made, {})),
             **_figures(curves.scores[-1] if is_last else trained.get(made), distance),
         )
@@ -149,17 +164,24 @@ def _in_rounds(state: RunState, payload: _Payload) -> Iterator[Point]:
 
 def _in_virtual_time(state: RunState, payload: _Payload) -> Iterator[Point]:
     """Yields a point for each moment of scoring, with the bytes of all nodes."""
-    curves = state.curves()
-    distances = {one.time_s: one for one in curves.consensus}
+    for point in scorings(state):
+        moment = math.inf if point.round == _END else point.time_s or 0.0
+        yield replace(point, bytes_per_node=payload.until(moment))
+
+
+def scorings(state: RunState, *, is_over: bool = True) -> Iterator[Point]:
+    """Yields the points of a run's score curve, numbered alike for all seeds, without bytes."""
+    curves, is_virtual = state.curves(), state.history.is_virtual
+    distances = {one.time_s or 0.0: one for one in curves.consensus if is_virtual}
     for number, scores in enumerate(curves.scores, 1):
-        is_last, time_s = scores is curves.scores[-1], scores.time_s or 0.0
-        distance = curves.consensus[-1] if is_last and distances else distances.get(time_s)
+        is_end = is_virtual and is_over and scores is curves.scores[-1]
+        time_s = max(distances, default=0.0) if is_end else scores.time_s or 0.0
         yield Point(
-            round=_END if is_last else number,
+            round=_END if is_end else number if is_virtual else scores.iterations,
             iterations=scores.iterations,
-            bytes_per_node=state.payload_bytes if is_last else payload.until(time_s),
-            time_s=time_s,
-            **_figures(scores, distance),
+            bytes_per_node=0.0,
+            time_s=scores.time_s,
+            **_figures(scores, distances.get(time_s)),
         )
 
 

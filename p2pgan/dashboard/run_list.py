@@ -4,26 +4,23 @@ A finished run is described by its summary. Logs are read only for other runs an
 a comparison, a little with each request.
 """
 
-import math
-import statistics
 import time
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import count
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from p2pgan.comparison.contests import COPIES, contests, winners
+from p2pgan.comparison.curves import Curve, Point, iterations, over_seeds, scorings, seconds
 from p2pgan.comparison.directory import RUNS, ComparisonDirectory, search
-from p2pgan.comparison.read import Group, is_pool, median_of, read, with_pools
-from p2pgan.config.run import partition_of
-from p2pgan.config.scorers import metrics_of, networks_of
-from p2pgan.config.sites import dataset_text
+from p2pgan.comparison.read import Group, is_pool, read, with_pools
+from p2pgan.config.scorers import networks_of
 from p2pgan.dashboard.cards.glance import Glance, glance
-from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import Stamp, WatchedRun, edition_of, is_live, stamp_of
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import natural
@@ -31,6 +28,7 @@ from p2pgan.record.rundir import Log, RunDirectory, event_files, is_summed_up, o
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import RunVerdict
 from p2pgan.text.wording import count_text
+from p2pgan.views.algorithms import in_words
 from p2pgan.views.diagnosis.findings import nodes_text
 from p2pgan.views.pictures import file_inside
 from p2pgan.views.stored_outcome import outcome_of
@@ -133,9 +131,6 @@ READING_S: Final = 0.3
 
 SCORES: Final = ("fid", "ms")
 
-Scores = dict[int, dict[str, float]]
-"""Mean scores over nodes and their time `at_s`, by iterations."""
-
 
 class RunRow(msgspec.Struct, kw_only=True):
     """One row of the list of runs. `None` means unknown."""
@@ -198,7 +193,7 @@ class _Entry:
     is_read: bool = False
     run: WatchedRun | None = None
     """Kept while there is more to read."""
-    scores: Scores = field(default_factory=dict)
+    points: Sequence[Point] = ()
 
     def refresh(self) -> None:
         """Updates the run's row from `run.toml` and `summary.json`, if the run has
@@ -231,7 +226,7 @@ class _Entry:
             run = self.run = self.run or WatchedRun(row.name, self.log)
             if any(time.monotonic() > until_s for _ in run.look()):
                 return
-            self.scores, self.is_read = _scores_of(run.timeline), True
+            self.points, self.is_read = _points_of(run), True
             seen = glance(run, None)
             row.verdict, row.tone = seen.verdict, seen.tone
             if not self.has_summary:
@@ -242,8 +237,8 @@ class _Entry:
 
     def _take_settings(self, settings: Mapping[str, Any], at: Path) -> None:
         row, told = self.row, _as(_Settings, settings, at)
-        spread = partition_of(told.dataset, told.partition)
-        row.about = " · ".join(filter(None, (told.algorithm, dataset_text(told.dataset), spread)))
+        words = in_words(msgspec.structs.asdict(told))
+        row.about = " · ".join(filter(None, map(words.get, ("algorithm", "dataset", "partition"))))
         row.nodes, row.total = told.nodes, told.iterations
         row.is_single = "d" not in networks_of(str(told.score.get("scorer")))
 
@@ -373,22 +368,15 @@ def _read(entries: Iterable[_Entry]) -> bool:
     return all(entry.is_read for entry in unread)
 
 
-def _scores_of(timeline: Timeline) -> Scores:
-    """Returns a run's mean scores over nodes, keyed by iteration.
-
-    Each entry also has `at_s`, the seconds into the run at which that iteration was first scored.
-    """
+def _points_of(run: WatchedRun) -> list[Point]:
+    """Returns a run's mean scores, each with the second of its playback at which they came."""
+    timeline = run.timeline
     rows = timeline.scores.between(0, timeline.count)[["scored", "record"]].tolist()
     at_s = {scored: timeline.at_s(record) for scored, record in reversed(rows)}
-    return {
-        point.iterations: {"at_s": at_s.get(point.iterations, timeline.end_s)}
-        | {
-            key: mean
-            for key in metrics_of(timeline.scorer)
-            if math.isfinite(mean := getattr(point, key).mean)
-        }
-        for point in timeline.history.points()
-    }
+    return [
+        replace(one, time_s=one.time_s or at_s.get(one.iterations, timeline.end_s))
+        for one in scorings(timeline.state, is_over=not run.is_live)
+    ]
 
 
 def _group(group: Group, begun: Mapping[str, _Entry], judged: str) -> dict[str, Any]:
@@ -402,19 +390,23 @@ def _group(group: Group, begun: Mapping[str, _Entry], judged: str) -> dict[str, 
         "bytes": group.median("traffic.bytes_per_node"),
         "is_pool": is_pool(group),
         "copies": group.median(COPIES),
-        "curves": _over_seeds([one.scores for one in entries.values() if one]),
+        "curves": _over_seeds(
+            [Curve(points=(*one.points,), at_end={}) for one in entries.values() if one]
+        ),
     }
 
 
-def _over_seeds(runs: list[Scores]) -> dict[str, list[list[float]]]:
-    """Combines the score curves of runs that differ only in their seed into median, min and max."""
-    curves: defaultdict[str, list[list[float]]] = defaultdict(list)
-    at_s = 0.0
-    for iterations in sorted({iterations for run in runs for iterations in run}):
-        points = [run[iterations] for run in runs if iterations in run]
-        at_s = max(at_s + 1e-3, statistics.median(point["at_s"] for point in points))
-        curves["scored"].append([at_s, iterations])
-        for score in SCORES:
-            if values := median_of(point.get(score) for point in points):
-                curves[score].append([at_s, values.median, values.min, values.max])
-    return curves
+def _over_seeds(runs: list[Curve]) -> dict[str, list[list[float]]]:
+    """Returns the median, minimum and maximum over seeds of each score, as the figures do."""
+    at_s: dict[float, float] = {}
+    for made in over_seeds(runs, iterations, seconds):  # the page needs times that rise
+        at_s[made.x] = max(max(at_s.values(), default=0.0) + 1e-3, made.middle)
+    curves = {"scored": [[time_s, made] for made, time_s in at_s.items()]}
+    for score in SCORES:
+        seen = {one.x: one for one in over_seeds(runs, iterations, attrgetter(score))}
+        curves[score] = [
+            [time_s, one.middle, one.low, one.high]
+            for made, time_s in at_s.items()
+            if (one := seen.get(made))
+        ]
+    return {name: points for name, points in curves.items() if points}

@@ -8,7 +8,10 @@ from msgspec import Struct
 from msgspec.json import decode
 
 from p2pgan.config.daemon import TABLE_NODES_MAX
+from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import OF_SINGLE, scorer_of
+from p2pgan.config.sites import dataset_text
+from p2pgan.errors import P2PGanError
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.types import NETS, Net
@@ -95,6 +98,24 @@ def overlay_with(log: Log, nodes: Iterable[str], links: Iterable[tuple[str, str]
     new = {frozenset(link) for link in links if link[0] != link[1]} - joined
     tables["edges"] += [{"source": one, "target": other} for one, other in sorted(map(sorted, new))]
     return from_node_link(tables, str(log))
+
+
+def stored_tables(log: Log) -> dict[str, Any]:
+    """Returns the tables of a run's `run.toml`, or `{}` if there is none that can be read."""
+    with suppress(P2PGanError):
+        if isinstance(log, RunDirectory):
+            return log.read_run_toml()
+    return {}
+
+
+def in_words(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns settings with the data set and its partition as people call them."""
+    shown = dict(settings)
+    if "partition" in shown:
+        shown["partition"] = partition_of(shown.get("dataset"), shown["partition"])
+    if "dataset" in shown:
+        shown["dataset"] = dataset_text(shown["dataset"])
+    return shown
 
 
 def setup_of(log: Log, history: RunHistory) -> dict[str, str]:

@@ -32,7 +32,7 @@ from p2pgan.stored.summaries import unlogged_warnings
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, names_text
 from p2pgan.types import COORDINATOR
-from p2pgan.views.diagnosis.diagnosis import TOO_LARGE_REMEDY, diagnose
+from p2pgan.views.diagnosis.diagnosis import TOO_LARGE_REMEDY, apart_findings, diagnose
 from p2pgan.views.diagnosis.evidence import Evidence
 from p2pgan.views.diagnosis.findings import Diagnosis, Finding, warning
 from p2pgan.views.diagnosis.timings import Timings
@@ -489,7 +489,7 @@ class RunState:
             metrics=history.task_metrics(),
             diagnosis=self.diagnosis(),
             ranks_by_all=not history.comparability.obstacle(history.counted(), of_all=True),
-            advice=self.advice(verdict, warnings),
+            advice=self.advice(verdict, [*warnings, *apart_findings(result)]),
         )
 
     @property

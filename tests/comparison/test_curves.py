@@ -1,6 +1,8 @@
 """Curves of runs, and medians of several."""
 
 from collections.abc import Callable
+from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +35,7 @@ from p2pgan.record.schema import (
     Traffic,
     VectorSent,
 )
+from p2pgan.record.writer import RecordWriter
 
 
 def test_a_curve_has_scores_distances_and_bytes_so_far(
@@ -88,9 +91,9 @@ def test_scores_after_a_last_step_are_the_end(tmp_path: Path, write: Callable[..
     """It makes no iterations, but rounds."""
     lines = [
         (node, body)
-        for round_, fid in ((1, 30.0), (5, 10.0))
+        for round_, fid, after in ((1, 30.0, None), (5, 10.0, "average"))
         for node, body in (
-            ("0", Scores(round=round_, iterations=20, fid=fid, ms=1.0, samples=5)),
+            ("0", Scores(round=round_, iterations=20, fid=fid, ms=1.0, samples=5, after=after)),
             ("", Consensus(round=round_, iterations=20, g=1.0, d=1.0)),
         )
     ]
@@ -152,7 +155,7 @@ def test_the_median_of_seeds_leaves_out_what_is_not_finite() -> None:
     assert [(s.x, s.low, s.middle, s.high) for s in seen] == [(10, 1, 5, 9), (20, 4, 6, 8)]
 
 
-def test_runs_of_different_lengths_in_virtual_time_end_in_one_point(tmp_path, write) -> None:
+def test_runs_of_different_lengths_in_virtual_time_end_in_one_point(tmp_path) -> None:
     curves, begun = [], RunStarted(config={}, versions={}, time="virtual")
     for scorings in (2, 3, 5):
         path = tmp_path / f"{scorings}.jsonl"
@@ -160,7 +163,10 @@ def test_runs_of_different_lengths_in_virtual_time_end_in_one_point(tmp_path, wr
             Scores(round=n, iterations=10 * n, fid=100.0 - n, ms=1.0, samples=5)
             for n in range(1, scorings + 1)
         )
-        write(path, [("", begun), *(("coordinator", body) for body in scores)])
+        with RecordWriter(path, "r", "", time_s=partial(next, count())) as writer:
+            writer.write(begun)
+            for body in scores:
+                writer.write(body, node="coordinator")
         curves.append(read_curve(path, 1))
     seen = over_seeds(curves, iterations, lambda point: point.fid)
     assert [point.x for point in seen] == [10, 20, 30, 30]

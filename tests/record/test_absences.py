@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.record.absences import Absences, is_majority, missing_from
 from p2pgan.record.problems import warnings_of
 from p2pgan.record.schema import PeerJoined, PeerLost, RoundFinished, VectorReceived
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done, wait_until
+from tests.ports import free_ports
 from tests.sites import write_sites
 
 
@@ -73,14 +73,12 @@ def test_a_neighbor_that_left(story, is_warned, is_spoiled):
 def test_a_late_site_fetches_networks_and_does_not_resume_alone(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_sites(tmp_path, count=40)
-    held, ports = reserve_ports(2)
+    ports = free_ports(2)
     hosts = ",".join(f"127.0.0.1:{port}" for port in ports)
     done(f"overlay new complete --hosts {hosts} --out two.json")
-    for reserved in held:
-        reserved.close()
 
-    def start(node, more):
-        common = f"--id {node} --data {'ab'[node]} --out run{node} --set daemon.wait_s=2"
+    def start(node, more, wait_s=2):
+        common = f"--id {node} --data {'ab'[node]} --out run{node} --set daemon.wait_s={wait_s}"
         return node_start(*f"{common} {more}".split())
 
     def rounds(node):
@@ -91,7 +89,7 @@ def test_a_late_site_fetches_networks_and_does_not_resume_alone(tmp_path, monkey
     settings = "--overlay two.json --model mlp-digits -i 1000000 --exchange-every 10"
     with start(0, settings) as early:
         wait_until(lambda: len(rounds(0)) > 10, early)
-        with start(1, settings) as late:
+        with start(1, settings, 10) as late:
             wait_until(lambda: len(rounds(1)) > 10, early, late)
             late.terminate()
             assert late.wait() == 0, late.output

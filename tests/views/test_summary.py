@@ -389,3 +389,10 @@ def test_the_command_does_not_wait_for_pytorch(run):
     command = [sys.executable, "-X", "importtime", "-m", "p2pgan", "logs", "summary", str(run)]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
     assert not re.search(r"\| +(torch|matplotlib)$", done.stderr, re.MULTILINE)
+
+
+@pytest.mark.parametrize(("together", "is_apart"), [(50.0, True), (90.0, False)])
+def test_nodes_that_have_learned_little_from_each_other_get_advice(run, together, is_apart):
+    scores = {"scores": {"fid": {"mean": 100.0}}, "together": {"fid": together}}
+    run.write_summary(scores | {"consensus": {"g": 1.0}, "traffic": {"messages": 5}})
+    assert ("learned_apart" in [one.kind for one in summarise(run).advice]) == is_apart

@@ -3,7 +3,6 @@
 import math
 import time
 from collections.abc import Callable, Container
-from contextlib import suppress
 from functools import cached_property
 from typing import Any, Final
 
@@ -13,14 +12,13 @@ import numpy.typing as npt
 
 from p2pgan.dashboard.state.timeline import SENT
 from p2pgan.dashboard.state.watched import WatchedRun
-from p2pgan.errors import P2PGanError
 from p2pgan.record.history import figure_in
 from p2pgan.record.problems import traffic_text
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import Ranked, RunStatus, Trend, status_and_title
 from p2pgan.text.wording import duration_text, left_text, time_left_s
 from p2pgan.types import COORDINATOR
+from p2pgan.views.algorithms import stored_tables
 from p2pgan.views.summary import progress_of, result_of
 from p2pgan.views.troubles import STATUSES, Status
 
@@ -165,10 +163,7 @@ class _Look:
 
     def _planned(self, key: str = "iterations") -> float:
         """Returns the planned length from `run.toml`, or 0 if that cannot be read."""
-        with suppress(P2PGanError):
-            if isinstance(self._run.log, RunDirectory):
-                return figure_in(self._run.log.read_run_toml(), key)
-        return 0
+        return figure_in(stored_tables(self._run.log), key)
 
     # -- nodes -------------------------------------------------------------------------------------
 

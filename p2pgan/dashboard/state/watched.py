@@ -11,9 +11,7 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import shown_metrics
-from p2pgan.config.sites import dataset_text
 from p2pgan.dashboard.state.frames import (
     FIGURES,
     Frame,
@@ -42,7 +40,7 @@ from p2pgan.record.rundir import (
 from p2pgan.record.schema import Record, RunOutcome
 from p2pgan.stored.settings import current
 from p2pgan.types import COORDINATOR
-from p2pgan.views.algorithms import as_used, setup_of
+from p2pgan.views.algorithms import as_used, in_words, setup_of, stored_tables
 from p2pgan.views.diagnosis.findings import Finding
 from p2pgan.views.pictures import file_inside
 from p2pgan.views.site_names import named, shared_settings, site_names
@@ -254,9 +252,9 @@ class WatchedRun:
     def settings(self) -> dict[str, Any]:
         """Returns all settings with the overlay and the clock, also before anything is logged."""
         settings = self.timeline.history.settings
-        if not settings and isinstance(self.log, RunDirectory):
+        if not settings and (stored := stored_tables(self.log)):
             with suppress(P2PGanError):
-                settings = current(self.log.read_run_toml())
+                settings = current(stored)
         return settings | setup_of(self.log, self.timeline.history)
 
     def _shown_settings(self) -> dict[str, Any]:
@@ -269,13 +267,7 @@ class WatchedRun:
             (shown["site"],) = run.history.ends
         if metrics := run.history.task_metrics():
             shown["metric"] = shown_metrics(run.scorer, metrics)["fid"].title
-        if "dataset" in shown:
-            if self.sites:
-                shown["sites"] = self.sites
-            if "partition" in shown:
-                shown["partition"] = partition_of(shown["dataset"], shown["partition"])
-            shown["dataset"] = dataset_text(shown["dataset"])
-        return shown
+        return in_words(shown) | ({"sites": self.sites} if self.sites else {})
 
     def _curves(self, record: int) -> dict[str, list[list[float]]]:
         """Returns the run's score, loss and consensus curves over its first `record` log records.
@@ -382,15 +374,10 @@ def is_live(log: Log, now_s: float, round_s: float = 0.0) -> bool:
 
 
 def _overlay_of(log: Log) -> Overlay | None:
-    if not isinstance(log, RunDirectory):
-        return None
-    try:
-        overlay = read(log.overlay_json)
-    except OverlayError:
-        return None
-    with suppress(P2PGanError):
-        return as_used(overlay, log.read_run_toml().get("algorithm"))
-    return overlay
+    with suppress(OverlayError):
+        if isinstance(log, RunDirectory):
+            return as_used(read(log.overlay_json), stored_tables(log).get("algorithm"))
+    return None
 
 
 # --------------------------------------------------------------------------------------------------

@@ -5,12 +5,15 @@ Shape letters: N nodes.
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Sequence
-from typing import Final
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.record.comparable import summary_lacks_tests
+from p2pgan.record.history import figure_in
+from p2pgan.record.verdict import FOR_UNEVEN, minds_skew
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, names_text
 from p2pgan.types import COORDINATOR
@@ -274,4 +277,27 @@ def _undone(run: Evidence) -> Iterator[Finding]:
             cost=count_text(sum(undone.values()), "iteration"),
             remedy="lower `daemon.checkpoint_s`",
             severity=min(1, sum(undone.values()) / sum(one.trained for one in run.nodes.values())),
+        )
+
+
+_APART: Final = 0.6
+"""Nodes are apart if their mixed images have less than this share of their mean FID. It is 0.5 for
+averaging with one class per node, and above 0.9 for alike shards."""
+
+
+def apart_findings(result: Mapping[str, Any]) -> Iterator[Finding]:
+    """Yields advice if by `summary.json` all nodes' images score far better than each node's."""
+    # The mixed images are scored on all test images, and fewer of those give a higher FID.
+    suffix = "_all" if figure_in(result, "scores", "fid_all", "mean") else ""
+    each = figure_in(result, "scores", f"fid{suffix}", "mean")
+    margin = figure_in(result, "uncertainty", f"margin{suffix}")
+    is_apart = 0 < figure_in(result, "together", "fid") < min(_APART * each, each - margin)
+    has_mixed = figure_in(result, "consensus", "g") and figure_in(result, "traffic", "messages")
+    is_judged = is_apart and not summary_lacks_tests(result)
+    if is_judged and has_mixed and result.get("algorithm") not in FOR_UNEVEN:
+        remedy = "for shards that differ, try `--set algorithm=gossip-swap`"
+        yield Finding(
+            kind="learned_apart",
+            what="the nodes have learned little from each other",
+            remedy=remedy if minds_skew(result.get("model")) else "",
         )

@@ -25,7 +25,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import spread
 from p2pgan.record.traffic import MeasuredTraffic
 from p2pgan.stored.logs import never_averaged
-from p2pgan.text.wording import count_text, figure_text, number_text
+from p2pgan.text.wording import bytes_text, count_text, figure_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import overlay_with
 from p2pgan.views.drawing.charts import Chart, Drawing, Lanes, Line, Matrix, Number, figure_of
@@ -157,6 +157,9 @@ def _some(items: Sequence[Item], most: int) -> list[Item]:
 LANES_MAX: Final = 40
 """The most lanes of the timeline. The nodes with the most incidents are shown."""
 
+VALUES_MAX, LINKS_MAX = 25, 1000
+"""The most rows for a line of a chart, and in the table of links."""
+
 INFLUENCE_NODES_MAX: Final = 200
 """With more nodes the influence matrix is left out, since it is dense."""
 
@@ -168,6 +171,20 @@ class Shown(NamedTuple):
     drawing: Drawing
     by_time: Drawing | None = None
     """The same against time, if `drawing` is against iterations and the run has both."""
+
+    @property
+    def values(self) -> list[list[str]]:
+        """Some points of each line of a chart, which an image cannot tell a pointer."""
+        lines = self.drawing.series if isinstance(self.drawing, Chart) else ()
+        return [
+            [line.name or "mean", f"{x or 0:,.0f}", figure_text(mean), _range_text(low, high)]
+            for line in lines
+            for x, mean, low, high in _some(line.points, VALUES_MAX)
+        ]
+
+
+def _range_text(low: Number, high: Number) -> str:
+    return f"{figure_text(low)} to {figure_text(high)}" if (low or 0) < (high or 0) else ""
 
 
 class MixingSection(NamedTuple):
@@ -279,6 +296,20 @@ class Figures:
             caption += f"; {self._spokes.total():,} of them are images, feedback or keys"
         values: list[list[Number]] = [[arrived[one, other] for other in nodes] for one in nodes]
         return Shown(caption, Matrix("vectors", nodes, values))
+
+    def links(self) -> list[list[str]]:
+        """Returns a row for each of the busiest ways between two nodes, with what has crossed."""
+        edges = self._state.tally.edges()
+        least = min(sorted(edge.sent for edge in edges)[-LINKS_MAX:], default=0)
+        return [
+            [
+                f"{edge.sender} → {edge.receiver}",
+                *(f"{count:,}" for count in (edge.sent, edge.received, edge.dropped)),
+                bytes_text(max(edge.bytes_sent, edge.bytes_received)),
+            ]
+            for edge in edges
+            if edge.sent >= least
+        ][:LINKS_MAX]
 
     def mixing(self) -> list[MixingSection]:
         """Returns nothing for a single log, or if the algorithm does not take weighted means."""

@@ -18,11 +18,9 @@ import msgspec
 from markupsafe import Markup
 from msgspec.structs import replace
 
-from p2pgan.config.run import RunConfig, partition_of
+from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import Metric, networks_of, shown_metrics, titles_of
-from p2pgan.config.sites import dataset_text
 from p2pgan.config.toml import RUN_TABLE, flat
-from p2pgan.errors import P2PGanError
 from p2pgan.record.comparable import plus_minus
 from p2pgan.record.history import figure_in
 from p2pgan.record.parts import is_there
@@ -33,7 +31,7 @@ from p2pgan.record.traffic import kinds_table
 from p2pgan.record.verdict import status_and_title
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.wording import bytes_text, count_text, duration_text, figure_text, like
-from p2pgan.views.algorithms import setup_of
+from p2pgan.views.algorithms import in_words, setup_of, stored_tables
 from p2pgan.views.report.figures import Figures, ReportData, last_pictures, svg_uri
 from p2pgan.views.site_names import Sharing, shared_settings, site_names
 from p2pgan.views.summary import RunState, RunSummary, result_of
@@ -177,7 +175,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     state = RunState.read(log, data := ReportData())
     outcome = state.outcome()
     summary = state.summary(outcome and sharing.fields(outcome))
-    tables, figures = _tables(log) or state.history.settings, Figures(state, summary, data)
+    tables, figures = stored_tables(log) or state.history.settings, Figures(state, summary, data)
     # A report is passed on, so it shows no samples that may be near copies of real images.
     folder = log.path if isinstance(log, RunDirectory) and not nears_images(outcome) else None
     samples = data.samples(folder) if folder else {}
@@ -198,7 +196,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
             for one in summary.advice
         ],
         titles=titles_of(summary.scorer) | {"fid": main.title},
-        facts=_facts(shared_settings(summary.settings)) | setup_of(log, state.history),
+        facts=in_words(shared_settings(summary.settings)) | setup_of(log, state.history),
         sites=site_names(log).values(),
         tiles=tiles(summary, result_of(log)),
         figures=figures,
@@ -215,16 +213,6 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     )
 
 
-def _facts(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the main settings for the page's header, with sites by their names."""
-    facts = dict(settings)
-    if "dataset" in facts:
-        if "partition" in facts:
-            facts["partition"] = partition_of(facts["dataset"], facts["partition"])
-        facts["dataset"] = dataset_text(facts["dataset"])
-    return facts
-
-
 def _again(log: Log, tables: Mapping[str, Any]) -> str | None:
     """Returns the command that repeats the run, or `None` for a single log.
 
@@ -238,14 +226,6 @@ def _again(log: Log, tables: Mapping[str, Any]) -> str | None:
         return f"p2pgan simulate --replay {shell_word(path)}"
     command = "simulate" if is_there(log.events) else "up"
     return f"p2pgan {command} --config {shell_word(f'{path}/run.toml')}"
-
-
-def _tables(log: Log) -> dict[str, Any]:
-    """Returns the tables of `run.toml`, or `{}` if it cannot be read."""
-    try:
-        return log.read_run_toml() if isinstance(log, RunDirectory) else {}
-    except P2PGanError:
-        return {}
 
 
 def _style() -> dict[str, str]:

@@ -12,9 +12,9 @@ from p2pgan.record.history import figure_in
 from p2pgan.record.problems import outcome_lines, time_text, traffic_text, warnings_of, with_names
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
-from p2pgan.record.verdict import FOR_UNEVEN, minds_skew
 from p2pgan.stored.summaries import outcome_in
 from p2pgan.text.wording import count_text, figure_text, names_text
+from p2pgan.views.diagnosis.diagnosis import apart_findings
 from p2pgan.views.site_names import site_names
 from p2pgan.views.summary import RunState
 from p2pgan.views.terminal.tables import table
@@ -23,10 +23,6 @@ Result = Mapping[str, Any]
 """The content of `summary.json`."""
 
 LINES_MAX: Final = 8
-
-_APART: Final = 0.6
-"""Nodes are apart if their mixed images have less than this share of their mean FID. It is 0.5 for
-averaging with one class per node, and above 0.9 for alike shards."""
 
 _MORE_TESTS: Final = "mark more images for tests, or raise `site.test_share` if none are marked"
 _SHARES: Final = {
@@ -141,7 +137,7 @@ def _of_scores(result: Result) -> Iterator[tuple[str, str]]:
         yield "margin", f"± {tests} from the test images and ± {samples} from the samples, at 95 %"
     if (together := result["together"]) and figure_in(result, "consensus", "g"):
         yield "together", f"{title} {figure_text(together['fid'])} of all nodes' images mixed"
-        yield from (("apart", text) for text in _apart(result, together["fid"]))
+        yield from (("apart", str(finding)) for finding in apart_findings(result))
     # Scores are not private, so a private run does not recommend the networks that they choose.
     if (best := result.get("best")) and best.get("is_better", True) and not result["privacy"]:
         when = count_text(best["iterations"], "iteration")
@@ -152,22 +148,6 @@ def _of_scores(result: Result) -> Iterator[tuple[str, str]]:
         if final["agreed"] is not None:
             text += f"; {final['agreed']} nodes hold the networks of node `{final['origin']}`"
         yield "last step", text
-
-
-def _apart(result: Result, together: float | None) -> Iterator[str]:
-    """Yields advice if the nodes' mixed images score far better than those of each node."""
-    # The mixed images are scored on all test images, and fewer of those give a higher FID.
-    suffix = "_all" if "fid_all" in result["scores"] else ""
-    each = figure_in(result, "scores", f"fid{suffix}", "mean")
-    margin = figure_in(result, "uncertainty", f"margin{suffix}")
-    is_apart = together is not None and together < min(_APART * each, each - margin)
-    if is_apart and result["traffic"].get("messages") and result["algorithm"] not in FOR_UNEVEN:
-        hint = (
-            "; for shards that differ, try `--set algorithm=gossip-swap`"
-            if minds_skew(result.get("model"))
-            else ""
-        )
-        yield f"the nodes have learned little from each other{hint}"
 
 
 def costs_text(costs: Mapping[str, float]) -> str:

@@ -136,7 +136,7 @@ def test_daemons_resumed_after_a_kill_are_not_stuck_and_the_pause_is_not_spent(d
     daemons.write("b", schema.NodeStarted(), 86_402)
     told = look(daemons)
     assert (told.troubles, told.spent_s) == ({}, pytest.approx(8))
-    assert look(daemons, 5).spent_s == 5
+    assert look(daemons, 5).spent_s == pytest.approx(5)
 
 
 @pytest.mark.slow

@@ -181,3 +181,9 @@ def test_only_small_png_files_of_the_run_are_embedded(path, data_of, tmp_path, m
     (run / "big.png").write_bytes(PNG + bytes(9000))
     monkeypatch.setattr("p2pgan.views.report.figures.BYTES_MAX", 9000)
     assert data_of([saved("a", 1, path)]).samples(run) == {}
+
+
+def test_the_values_of_charts_and_links_are_in_tables(run):
+    figures = figures_of(run)
+    assert figures.charts()[0].values[0] == ["mean", "20", "20.0", "10.0 to 30.0"]
+    assert figures.links()[0] == ["a → b", "2", "2", "0", "200 B"]
