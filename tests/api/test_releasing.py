@@ -97,6 +97,15 @@ def test_a_generator_that_copies_is_refused_and_its_accepted_samples_hold_no_cop
     assert "nearly all" in refusal("sample run --out none --accept-leak")
 
 
+@pytest.mark.parametrize(("share", "rows"), [(0.0, 1), (0.03, 1), (0.8, 0)])
+def test_a_plot_shows_no_copy(copying, monkeypatch, share, rows):
+    copying(share)
+    monkeypatch.setattr("p2pgan.api.run.PLOTTED_SAMPLES", 200)
+    monkeypatch.setattr("p2pgan.api.figures.run_figure", lambda summary, images: images)
+    shown = p2pgan.open("run").plot()
+    assert [copies_in(images) for images in shown.values()] == [0] * rows
+
+
 def test_a_withdrawal_finds_every_kind_of_sample_and_no_other_file():
     made = [Path(f"run/made.{ending}") for ending in ("gif", "npy", "npz", "png")]
     for path in made:

@@ -1,6 +1,7 @@
 """Curves of runs, and medians of several."""
 
 from collections.abc import Callable
+from datetime import UTC, datetime
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -163,7 +164,9 @@ def test_runs_of_different_lengths_in_virtual_time_end_in_one_point(tmp_path) ->
             Scores(round=n, iterations=10 * n, fid=100.0 - n, ms=1.0, samples=5)
             for n in range(1, scorings + 1)
         )
-        with RecordWriter(path, "r", "", time_s=partial(next, count())) as writer:
+        with RecordWriter(
+            path, "r", "", wall=partial(datetime.now, UTC), time_s=count().__next__
+        ) as writer:
             writer.write(begun)
             for body in scores:
                 writer.write(body, node="coordinator")
