@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 from pathlib import Path
 
 import pytest
@@ -98,9 +99,10 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
     now = [0.0]
     play, clock = (
         time_limit.WallLimit.after_round,
-        type("Clock", (), {"monotonic": lambda: now[0]}),
+        type("Clock", (), {"monotonic": lambda: now[0], "thread_time": time.thread_time}),
     )
     monkeypatch.setattr(training, "time", clock)
+    monkeypatch.setattr("p2pgan.api.briefing.time", clock)
     monkeypatch.setattr(time_limit, "time", clock)
     monkeypatch.setattr(training.Simulation, "busy_s", property(lambda self: 10.0 * self.round))
 
