@@ -5,11 +5,13 @@ from types import SimpleNamespace
 import pytest
 
 from p2pgan.api import comparing
+from p2pgan.api.briefing import Forecast
 from p2pgan.api.comparing import checked_minutes, length_line, shortness_lines, timed
 from p2pgan.comparison.directory import Cell, Manifest
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError, RecordError
+from p2pgan.gan.models import model
 from p2pgan.plan.defaults import with_settings
 
 
@@ -24,8 +26,9 @@ def planned(**settings):
 @pytest.fixture
 def half_a_second(monkeypatch):
     """An iteration of all nodes keeps two threads busy for a quarter of a second."""
-    experiment = SimpleNamespace(round_nodes=4, threads=2, exchange_every=10)
-    forecast = SimpleNamespace(experiment=experiment, iteration_s=0.25)
+    experiment = SimpleNamespace(round_nodes=4, threads=2, exchange_every=10, config=None)
+    experiment.model = model("mlp-digits")
+    forecast = Forecast(experiment, 0.25)
     monkeypatch.setattr(comparing, "_forecast", lambda run: forecast)
 
 
