@@ -122,8 +122,8 @@ def length_line(runs: Sequence[PlannedRun], seeds: int, minutes: float) -> str:
     if minutes:
         each, total = (left_text(60 * minutes * count) for count in (1, len(runs) * seeds))
         return f"each run trains for {each} of processor time: {total} in all, plus scoring"
-    each = [(_forecast(run), run.config.iterations) for run in runs]
-    total_s = seeds * sum(_cores(one) * one.seconds(iterations) for one, iterations in each)
+    lengths = [(_forecast(run), run.config.iterations) for run in runs]
+    total_s = seeds * sum(_cores(one) * one.seconds(iterations) for one, iterations in lengths)
     line = f"expected: about {left_text(total_s)} of processor time in all, plus scoring"
     if total_s > 5 * 60 * len(runs) * seeds and not any(run.config.privacy.is_on for run in runs):
         line += "; `--minutes 5` gives each run 5 minutes instead of equal iterations"

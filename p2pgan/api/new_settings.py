@@ -47,7 +47,7 @@ def settings_of_new_run(
     request, reasons = _request_of(command, sources, data, say, clock)
     try:
         start = plan_run(request, say, _warnings(say), 0.0 if command == "train" else None)
-        config, reasons = start.plan.config, reasons | start.defaults
+        config, reasons = start.plan.config, {**reasons, **start.defaults}
         reasons |= dict.fromkeys(start.fitted, "it fits the time limit on this machine")
     except P2PGanError as error:
         chosen = choose_settings(request, unheard)

@@ -66,7 +66,7 @@ class Resumed(NamedTuple):
             check_open_length(self.config)
         try:
             plan = prepared(self.config, clock, briefing)
-        except DataError as error:  # as when an earlier version took images that this one refuses
+        except DataError as error:
             if ({*error.settings.values(), error.at} & {*keys()}) <= {*LENGTH, *ROUNDING, *FREE}:
                 raise
             raise DataError(

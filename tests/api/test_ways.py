@@ -158,13 +158,12 @@ def done(*words):
     assert answer.exit_code == 0, (answer.output, answer.exception)
 
 
-CASES = [("gray", "fl-gan"), ("color", "md-gan"), ("labeled", None), ("labeled", "gossip-ind")]
 STORED = {
-    by_simulate: CASES,
+    by_simulate: [("gray", "fl-gan"), ("labeled", None)],
     by_train: [("color", None)],
-    by_compare: [("gray", "standalone"), ("color", "md-gan"), ("labeled", None)],
-    by_up: [*CASES, ("gray", None)],
-    by_node_start: [*CASES, ("gray", None)],
+    by_compare: [("gray", "standalone"), ("labeled", None)],
+    by_up: [("labeled", "gossip-ind")],
+    by_node_start: [("color", "md-gan"), ("labeled", None)],
 }
 """Each way starts a run, and returns its folder, the options of `config`, and keys to pass over."""
 

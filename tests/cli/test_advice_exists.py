@@ -171,7 +171,7 @@ def test_the_search_finds_the_messages():
     ("text", "reader"),
     [
         ("use `--batch-sise 4`", ""),
-        ("use a smaller `--batch-size`", "train"),
+        ("use a smaller `--batch-size`", "sample"),
         ("use `--final everyone`", ""),
         ("use `--iterations many`", ""),
         ("use `--set train.los=hinge`", ""),
