@@ -457,8 +457,8 @@ def _joining(
         options = options.resumed(directory)
         options = _with_known_addresses(options, directory, options.id)
         if own := joining.own_settings(directory, options.id):
-            # Raises if `site` changed.
-            resumed_config(directory, {"site": sources.given().get("site", {})}, node=options.id)
+            fixed = {table: sources.given().get(table, {}) for table in ("site", "score")}
+            resumed_config(directory, fixed, node=options.id)  # it raises if they may not change
             layers.append((own, str(directory.run_toml)))
     new = joining.newcomer(charter, options.id)
     config = options.local(sources.config(*layers))

@@ -21,6 +21,7 @@ from p2pgan.config.image_form import SQUARE, aspect_text, ratio_of, units_of
 from p2pgan.config.mask_labels import ANY, MASK_KEYS
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import SCORERS
 from p2pgan.config.told_form import told_form
 from p2pgan.config.toml import flat, tables_of
 from p2pgan.daemon import joining
@@ -76,7 +77,7 @@ class Others(NamedTuple):
     sites: list[Survey]
     """Their images, for the resolver; empty if it has met none."""
     form: dict[str, Any]
-    """The settings of the table `site` and of masks that the run has settled, by dotted key."""
+    """What the run has settled of its scorer, its masks and the table `site`, by dotted key."""
     waiting: Attendance | None = None
     """The meeting, if the node should stay in it until all are ready (`daemon.start_wait_s`)."""
 
@@ -455,7 +456,7 @@ def _color_share(site: SiteImages) -> float:
 
 
 def _of_running(address: str, keys: Keyring | None) -> Others | None:
-    """Returns what leads to the model, classes and form of the running node at `address`."""
+    """Returns what leads to the model, classes, form and scorer of the node at `address`."""
     with suppress(TransportError, RemoteProtocolError, ConfigError):
         told = flat(tables_of(joining.ask(address, joining.WORD_S, keys).config, address))
         name, classes = str(told.get("model")), told.get("classes")
@@ -465,6 +466,8 @@ def _of_running(address: str, keys: Keyring | None) -> Others | None:
             labels = Counter(dict.fromkeys(map(str, names), _PLENTY))
             form = told_form(told)
             form |= {key: told[key] for key in ("masks", *MASK_KEYS) if key in told}
+            if told.get("dataset") == OWN and told.get("score.scorer") in SCORERS:
+                form["score.scorer"] = told["score.scorer"]
             site = with_settings(RunConfig(), form).site
             survey = Survey(model(name).image_shape, labels, 0, site.aspect or SQUARE, site.units)
             return Others([survey], form)

@@ -46,7 +46,8 @@ def runs(
     elif rows:
         title = "FID or loss" if any(row.loss for row in rows) else "FID"
         heads = ("run", "algorithm", "nodes", "iterations", title, "state", "written", "verdict")
-        print_columns([heads, *map(_cells, rows)])
+        are_mixed = len({row.scorer for row in rows if row.fid is not None}) > 1
+        print_columns([heads, *(_cells(row, names_scorer=are_mixed) for row in rows)])
     else:
         say(printable(f"no runs in {folder or 'runs'}; `p2pgan simulate` makes one"))
 
@@ -61,6 +62,7 @@ class _Row(msgspec.Struct):
     iterations: int | None = None
     verdict: str | None = None
     fid: float | None = None
+    scorer: str | None = None
     fingerprint: str | None = None
     loss: float | msgspec.UnsetType | None = msgspec.UNSET
 
@@ -114,6 +116,7 @@ def _logged_facts(run: "RunDirectory") -> dict[str, Any]:
         **(_outcome_facts(outcome) if outcome else {"state": "running" if is_live else "killed"}),
         "iterations": summary.iterations,
         "verdict": verdict.title,
+        "scorer": summary.scorer or None,
         score: verdict.fid and verdict.fid.mean,
     }
 
@@ -122,8 +125,9 @@ def _outcome_facts(outcome: "RunOutcome") -> dict[str, Any]:
     return {"state": outcome.state, "fingerprint": outcome.fingerprint}
 
 
-def _cells(row: _Row) -> tuple[object, ...]:
+def _cells(row: _Row, *, names_scorer: bool) -> tuple[object, ...]:
     fid, written = None if row.fid is None else f"{row.fid:.2f}", f"{row.written:%Y-%m-%d %H:%M}"
+    fid = f"{fid} by {row.scorer}" if fid and row.scorer and names_scorer else fid
     fid = f"loss {row.loss:#.3g}" if row.loss else fid
     return row.path, row.algorithm, row.nodes, row.iterations, fid, row.state, written, row.verdict
 

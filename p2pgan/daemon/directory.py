@@ -378,8 +378,8 @@ def resumed_config(
     """Returns the configuration for resuming a run: the stored one, with the user's changes.
 
     Args:
-        given: the settings that the user specified. Timeouts, compute and scoring settings may
-            differ from the stored ones, and `iterations` or `minutes` may grow.
+        given: the settings that the user specified. Timeouts, compute and scoring settings but the
+            scorer may differ from the stored ones, and `iterations` or `minutes` may grow.
         has_its_overlay: whether the whole run is resumed, as by `p2pgan up`, rather than one node.
             Then `overlay`, `start_from` and `site` must not change either.
         node: the node that resumes, if it should keep its own local settings.
@@ -421,6 +421,8 @@ def resumed_config(
     if is_known:
         site, asked_site = asdict(was.site), asdict(wanted.site)
         unlike += [f"site.{key}" for key in site if site[key] != asked_site[key]]
+        if was.scorer != wanted.scorer:  # the scores in a log make one curve
+            unlike.append("score.scorer")
         # It chose the other settings at the first start, so a new value would do nothing.
         if was.defaults != wanted.defaults:
             unlike.append("defaults")

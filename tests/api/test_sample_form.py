@@ -148,6 +148,14 @@ def test_a_newcomer_is_told_the_form_and_nothing_else_of_a_site(monkeypatch):
     assert (late.aspect, late.units) == ("5:2", "0..4095")
 
 
+@pytest.mark.parametrize(("scorer", "taken"), [("dinov2", "dinov2"), ("unknown", None)])
+def test_a_late_site_takes_the_scorer_of_the_running_ones(monkeypatch, scorer, taken):
+    told = f'dataset = "own"\nmodel = "mlp-digits"\nscore.scorer = "{scorer}"'
+    charter = Charter(run="run", config=told, overlay="", members=())
+    monkeypatch.setattr("p2pgan.daemon.joining.ask", lambda *_: charter)
+    assert _of_running("a running node", None).form.get("score.scorer") == taken
+
+
 def test_images_on_another_scale_are_not_converted(run):
     images = run.sample(2)
     converted, levels = run.in_source_units(images), 127.5 * (images + 1)

@@ -41,6 +41,12 @@ def test_the_latest_is_listed_last(made):
     assert rows == [[f"runs/{name}", "gossip", "2", "20", fid, "finished"] for name in "cab"]
 
 
+def test_scores_of_different_scorers_are_listed_with_their_names(made):
+    Path("runs/a/summary.json").write_text(json.dumps(made.summary | {"scorer": "dinov2"}))
+    rows = [line.split()[5:7] for line in run("runs").stdout.splitlines()[1:]]
+    assert rows == [["by", "digits"], ["by", "dinov2"], ["by", "digits"]]
+
+
 @pytest.mark.parametrize("damage", ["{", "{}", '{"interrupted": false, "scores": 3}'])
 def test_unfinished_and_damaged_runs_are_listed_too(damage):
     Path("runs/c/summary.json").unlink()

@@ -104,6 +104,14 @@ def test_the_place_of_a_folder_is_no_part_of_a_name(tmp_path: Path) -> None:
     assert len(names) == 1
 
 
+def test_a_run_goes_on_with_its_scorer_so_that_its_curve_has_one_scale(tmp_path: Path) -> None:
+    directory = started(tmp_path)
+    with pytest.raises(ConfigError, match=r"change `score\.scorer`"):
+        resumed_config(directory, {"score": {"scorer": "random"}})
+    given = {"score": {"scorer": "digits", "shared": False}}
+    assert not resumed_config(directory, given).score.shared
+
+
 def test_a_run_goes_on_with_its_test_images(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"change `site\.\w+`"):
         resumed_config(started(tmp_path), {"site": {"together": "folder"}})

@@ -93,11 +93,14 @@ class Half {
   }
 }
 
+/** A run without its scores, since those of two scorers share no axis. */
+const unscored = (run) => ({ ...run, curves: { ...run.curves, fid: [], ms: [] } });
+
 function showBoth() {
   const runs = halves.map(({ run }) => run);
   const [one, other] = halves.map(({ settings, run }) => settings && { ...settings, "score.scorer": run.settings.scorer });
   byId("pair-curves").parentElement.hidden = runs.includes(null);
-  if (!runs.includes(null)) curves.compare(runs);
+  if (!runs.includes(null)) curves.compare(runs[0].settings.scorer === runs[1].settings.scorer ? runs : runs.map(unscored));
   const card = byId("differences");
   card.hidden = !one || !other;
   caution.textContent = "";

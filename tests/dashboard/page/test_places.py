@@ -151,3 +151,14 @@ def test_scores_on_different_scales_are_not_compared_in_silence(site, show, fold
     page.locator("#beside").select_option("same")
     expect(page.get_by_text("The settings are the same")).to_be_visible()
     expect(caution).to_be_hidden()
+
+
+def test_scores_of_two_scorers_are_not_drawn_on_one_axis(site, show, folder):
+    for name, scorer in (("old", "dinov2"), ("new", "efficientnet"), ("same", "dinov2")):
+        folder.add(name, score={"scorer": scorer})
+    page = show(f"{site}#old?beside=new", is_ready=False)
+    expect(page.get_by_text("the runs differ in score.scorer")).to_be_visible()
+    chart = page.locator("#pair-curves .chart").first
+    expect(chart).to_be_hidden()
+    page.locator("#beside").select_option("same")
+    expect(chart).to_be_visible()
