@@ -13,11 +13,11 @@ import xxhash
 
 from p2pgan.api import briefing
 from p2pgan.gan import checkpoint
-from p2pgan.gan.scoring import dino, resnet
+from p2pgan.gan.scoring import dino, efficientnet, resnet
 from p2pgan.views.report import page
 
 _check_weights, _checkpoint_digest = resnet._check, checkpoint._digest
-_PINNED = {resnet.WEIGHTS.sha256, dino.WEIGHTS.sha256}
+_PINNED = {resnet.WEIGHTS.sha256, dino.WEIGHTS.sha256, efficientnet.WEIGHTS.sha256}
 _digests = {}
 
 
@@ -27,7 +27,7 @@ def _check_version(path, sha256, changed_at):
 
 
 def check_weights_once(path, sha256):
-    """The pretrained weights have 135 MB, and are hashed again only if their file has changed."""
+    """The pretrained weights have 156 MB, and are hashed again only if their file has changed."""
     if sha256 in _PINNED and path.is_file():
         return _check_version(path, sha256, path.stat().st_ctime_ns)
     return _check_weights(path, sha256)

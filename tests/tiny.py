@@ -35,6 +35,7 @@ ROUGH = {
 TINY = ROUGH | {
     "p2pgan.gan.scoring.resnet.read_weights": narrow_weights,
     "p2pgan.gan.scoring.dino._SCORED_BLOCK": 0,
+    "p2pgan.gan.scoring.efficientnet.SIDE": 32,
     "p2pgan.gan.joint.critic.SIDE": 28,
     "p2pgan.gan.joint.critic.TAPS": (0,),
     "p2pgan.gan.joint.features.SIDE_MAX": 0,  # Winograd's form pays only for wide layers

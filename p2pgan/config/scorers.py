@@ -22,7 +22,10 @@ RESNET: Final = "resnet18"
 """A small network pretrained on photographs: also for images without a trained scorer."""
 
 DINO: Final = "dinov2"
-"""A pretrained network that no discriminator uses. New runs score a user's images with it."""
+"""The first blocks of the pretrained network in which the second critic judges samples."""
+
+EFFICIENTNET: Final = "efficientnet"
+"""A pretrained network that training never sees. New runs score a user's images with it."""
 
 LOSS: Final = "loss"
 ACCURACY: Final = "loss and accuracy"
@@ -30,10 +33,10 @@ ACCURACY: Final = "loss and accuracy"
 OF_SINGLE: Final = (LOSS, ACCURACY)
 """The scorers of a single (non-GAN) network. Its loss is held in `fid`, its accuracy in `ms`."""
 
-WITHOUT_CLASSES: Final = (RANDOM, RESNET, DINO, LOSS)
+WITHOUT_CLASSES: Final = (RANDOM, RESNET, DINO, EFFICIENTNET, LOSS)
 """Scorers that do not classify images, so that MS is always 1 and meaningless."""
 
-SCORERS: Final = (*TRAINED, INCEPTION, RANDOM, RESNET, DINO)
+SCORERS: Final = (*TRAINED, INCEPTION, RANDOM, RESNET, DINO, EFFICIENTNET)
 
 
 def usual_scorer(dataset: str) -> str:

@@ -316,8 +316,8 @@ class ScoreConfig(Table, frozen=True, kw_only=True):
     sizes. For a single network, the maximum number of test examples."""
     scorer: str | None = None
     """The network whose features are scored. `None`: the data set's classifier, or else `random`,
-    which is untrained and shows only large differences. `dinov2` and `resnet18` are downloaded once
-    from huggingface.co; `inception` needs `p2pgan[inception]`."""
+    which is untrained and shows only large differences. `efficientnet`, `dinov2` and `resnet18` are
+    downloaded once from huggingface.co; `inception` needs `p2pgan[inception]`."""
     all_sites: Annotated[bool, IF_SET] = False
     """Score so that a generator gains nothing by forgetting other sites. A simulation scores it
     against the test images of all sites. A daemon scores the images that it generates for its own

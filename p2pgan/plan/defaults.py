@@ -11,7 +11,7 @@ from typing import Any, Final, Literal, NamedTuple
 import msgspec
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import DINO, RANDOM
+from p2pgan.config.scorers import EFFICIENTNET, RANDOM
 from p2pgan.config.toml import config_from, merge, nested, to_tables
 from p2pgan.config.values import Table
 from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
@@ -180,7 +180,7 @@ TABLE: Final = (
         {"train.projection": True}, "it improves the images of each class"),
     _Row(("built-in GAN", "convolutions"), {"train.precision": "bfloat16"},
         "it is faster on processors that have it"),
-    _Row(_IMAGES, {"score.scorer": DINO, "score.samples": 256},
+    _Row(_IMAGES, {"score.scorer": EFFICIENTNET, "score.samples": 256},
         "its features suit any images", unless=("single network",)),
     _Row(_IMAGES, {"score.scorer": RANDOM, "score.samples": 256},
         "it needs no pretrained weights", unless=("single network",)),

@@ -14,13 +14,13 @@ from typing import Any, Final
 from p2pgan.config.image_form import SQUARE
 from p2pgan.config.model_kind import TRAITS, model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import DINO, RANDOM
+from p2pgan.config.scorers import EFFICIENTNET, RANDOM
 from p2pgan.config.toml import value_of
 from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.data.images.mask_survey import agreed_labels
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import fitting_site_model, is_single, model
-from p2pgan.gan.scoring import dino, resnet
+from p2pgan.gan.scoring import dino, efficientnet, resnet
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Choices, Clock
@@ -361,8 +361,8 @@ def _fetch_weights(values: Mapping[str, Any], fetch: Fetch | None) -> None:
     """Gets the pretrained weights of the model and scorer in `values`, or raises `ConfigError`."""
     if fetch is not None and model_kind(values.get("model")).is_pretrained:
         fetch_model_weights(values["model"], fetch)
-    if fetch is not None and values.get("score.scorer") == DINO:
-        fetch(dino.WEIGHTS, DINO)
+    if fetch is not None and values.get("score.scorer") == EFFICIENTNET:
+        fetch(efficientnet.WEIGHTS, EFFICIENTNET)
 
 
 def _check_conflicts(config: RunConfig, changed: RunConfig) -> None:
@@ -434,7 +434,7 @@ def _for_mixture(resolved: Resolved) -> dict[str, Any]:
     if config.exchange_epochs is not None:
         del values["exchange_every"]
     if is_own and (config.size or model_kind(name).side > SMALL_SIDE):
-        values |= {"score.scorer": DINO, "score.samples": 256}
+        values |= {"score.scorer": EFFICIENTNET, "score.samples": 256}
     if not run.sites or kind_of(config.dataset) == SITES:
         values["score.all_sites"] = bool(run.sites)
     values = resolved.open(values)

@@ -4,7 +4,7 @@ import time
 from collections.abc import Collection
 from typing import Final
 
-from p2pgan.config.scorers import DINO
+from p2pgan.config.scorers import DINO, EFFICIENTNET
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.scoring.scores import activations
 from p2pgan.plan.experiment import Experiment
@@ -25,9 +25,9 @@ _TIMED_IMAGES: Final = 32
 def sample_s(experiment: Experiment) -> float:
     """Returns the seconds that each of `score.samples` adds to a scoring of all generators.
 
-    It is 0 unless a site model is scored by the usual scorer of a user's images.
+    It is 0 unless a site model is scored by the usual scorer of a user's images, or by DINOv2.
     """
-    if not experiment.model.sites or experiment.config.scorer != DINO:
+    if not experiment.model.sites or experiment.config.scorer not in (EFFICIENTNET, DINO):
         return 0.0
     scoring, generator_P = experiment.scoring, experiment.random_vectors["G"].to(experiment.device)
     for count in (1, _TIMED_IMAGES):  # the first pass loads the networks

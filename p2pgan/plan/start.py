@@ -33,7 +33,7 @@ from p2pgan.record.schema import FaultInjected, RunStarted, Shard
 from p2pgan.record.writer import exclusive
 from p2pgan.stored.settings import FORMAT
 
-SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2")
+SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2", "efficientnet")
 """Scorers so slow that a daemon skips scoring real images at its start, to not delay its peers."""
 
 

@@ -61,7 +61,7 @@ VERDICTS: Final[Mapping[Trend, tuple[str, str]]] = {
 _FAILED: Final = 10
 """A run that ends beyond this factor of the FID of real images has failed, whatever its trend."""
 
-LEEWAY: Final = {"dinov2": 3, "resnet18": 3}
+LEEWAY: Final = {"efficientnet": 1.5, "dinov2": 3, "resnet18": 3}
 """Factors by which the thresholds grow for pretrained scorers, which punish small flaws more."""
 
 _TONES: Final = {

@@ -116,7 +116,7 @@ def test_models_share_a_scorer_and_impossible_runs_are_named():
     assert why in result.stderr
     assert why in result.stdout
     assert len(stored()) == 3
-    assert {one["score.scorer"] for one in stored().values()} == {"dinov2"}
+    assert {one["score.scorer"] for one in stored().values()} == {"efficientnet"}
     assert "0 runs to train; 3 runs already there" in p2pgan("compare --out c").stderr
 
 

@@ -55,7 +55,7 @@ def test_unlike_sites_give_one_generator_and_a_sheet():
     assert "iid" not in result.output
     assert result.output.count("memoriz") == 2
     opened = p2pgan.open("run")
-    assert (opened.classes, opened.summary["scorer"]) == (("dark", "light"), "dinov2")
+    assert (opened.classes, opened.summary["scorer"]) == (("dark", "light"), "efficientnet")
     assert [site["name"] for site in opened.summary["sites"]] == ["north", "south"]
     assert "\nsouth " in run("logs", "summary", "run").stdout
     assert re.search(

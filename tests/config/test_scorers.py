@@ -37,6 +37,7 @@ def test_a_log_may_not_say_it(settings: dict[str, Any]) -> None:
         ("random", {"fid": "FID"}),
         ("resnet18", {"fid": "FID"}),
         ("dinov2", {"fid": "FID"}),
+        ("efficientnet", {"fid": "FID"}),
         ("distance", {"fid": "FID"}),
         ("loss", {"fid": "loss"}),
         ("loss and accuracy", {"fid": "loss", "ms": "accuracy"}),

@@ -138,7 +138,7 @@ class ResNetFeatures(nn.Module):
 
     def __init__(self, tensors: Mapping[str, Tensor], rng: np.random.Generator) -> None:
         super().__init__()
-        self.first = _convolution(tensors, "conv1", "bn1", stride=2)
+        self.first = folded_convolution(tensors, "conv1", "bn1", stride=2)
         self.blocks = nn.Sequential(
             *(
                 _Block(tensors, f"layer{stage}.{index}", stride=2 if stage > 1 > index else 1)
@@ -192,11 +192,11 @@ class _Block(nn.Module):
 
     def __init__(self, tensors: Mapping[str, Tensor], name: str, stride: int) -> None:
         super().__init__()
-        self.one = _convolution(tensors, f"{name}.conv1", f"{name}.bn1", stride=stride)
-        self.two = _convolution(tensors, f"{name}.conv2", f"{name}.bn2")
+        self.one = folded_convolution(tensors, f"{name}.conv1", f"{name}.bn1", stride=stride)
+        self.two = folded_convolution(tensors, f"{name}.conv2", f"{name}.bn2")
         shortcut = f"{name}.downsample"
         self.shortcut = (
-            _convolution(tensors, f"{shortcut}.0", f"{shortcut}.1", stride=stride)
+            folded_convolution(tensors, f"{shortcut}.0", f"{shortcut}.1", stride=stride)
             if f"{shortcut}.0.weight" in tensors
             else nn.Identity()
         )
@@ -206,14 +206,16 @@ class _Block(nn.Module):
         return functional.relu(inner.add_(self.shortcut(maps)), inplace=True)
 
 
-def _convolution(tensors: Mapping[str, Tensor], name: str, norm: str, stride: int = 1) -> nn.Conv2d:
+def folded_convolution(
+    tensors: Mapping[str, Tensor], name: str, norm: str, stride: int = 1, groups: int = 1
+) -> nn.Conv2d:
     """Builds a convolution with the following batch norm folded into its weight and bias."""
     scale = tensors[f"{norm}.weight"] / (tensors[f"{norm}.running_var"] + _EPSILON).sqrt()
     bias = tensors[f"{norm}.bias"] - tensors[f"{norm}.running_mean"] * scale
     weight = tensors[f"{name}.weight"] * scale.view(-1, 1, 1, 1)
     weight = weight.contiguous(memory_format=torch.channels_last)
     outputs, inputs, side, _ = weight.shape
-    folded = nn.Conv2d(inputs, outputs, side, stride=stride, padding=side // 2)
+    folded = nn.Conv2d(groups * inputs, outputs, side, stride, side // 2, groups=groups)
     folded.weight, folded.bias = nn.Parameter(weight), nn.Parameter(bias)
     return folded
 

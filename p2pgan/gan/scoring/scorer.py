@@ -27,6 +27,7 @@ from torch.nn.utils.fusion import fuse_conv_bn_eval
 
 from p2pgan.config.scorers import (
     DINO,
+    EFFICIENTNET,
     INCEPTION,
     RANDOM,
     RESNET,
@@ -35,7 +36,7 @@ from p2pgan.config.scorers import (
 )
 from p2pgan.errors import CheckpointError, ConfigError, unknown_name
 from p2pgan.gan.hardware import products_in
-from p2pgan.gan.scoring import dino, resnet
+from p2pgan.gan.scoring import dino, efficientnet, resnet
 from p2pgan.gan.scoring.resnet import INSTEAD, fetched
 from p2pgan.seeds import EVERYONE, stream
 
@@ -213,7 +214,7 @@ class Scorer:
                 expected=f"images of shape {self.image_shape}",
                 got=f"shape {shape}",
                 at=f"the scorer `{self.name}`",
-                hint="set `score.scorer` to one that accepts any shape, such as `resnet18`",
+                hint="set `score.scorer` to one that accepts any shape, such as `efficientnet`",
             )
 
 
@@ -224,7 +225,8 @@ def load_scorer(
 
     Args:
         name: `digits`, `mnist` or `cifar10` for a packaged classifier, `random` for an untrained
-            network, or `dinov2`, `resnet18` or `inception`, which are downloaded on first use.
+            network, or `efficientnet`, `dinov2`, `resnet18` or `inception`, which are downloaded
+            on first use.
         device: where it computes.
         folder: the folder with the weights and their JSON metadata; by default the package's own.
     Raises:
@@ -237,6 +239,9 @@ def load_scorer(
         rng = stream(0, EVERYONE, "scorer")
         if name == RANDOM:
             return _without_classes(name, RandomFeatures(rng), RANDOM_FEATURES, device)
+        if name == EFFICIENTNET:
+            usual = efficientnet.EfficientNetFeatures(fetched(efficientnet.WEIGHTS, name), rng)
+            return _without_classes(name, usual, efficientnet.FEATURES, device)
         if name == DINO:
             network = dino.DinoFeatures(fetched(dino.WEIGHTS, DINO), rng)
             return _without_classes(name, network, dino.FEATURES, device)

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import (
     DINO,
+    EFFICIENTNET,
     OF_SINGLE,
     RANDOM,
     RESNET,
@@ -41,8 +42,9 @@ _INDENT: Final = " " * 10
 
 _SCORERS: Final = {
     RANDOM: ", an untrained network: FID shows large differences only; a new run with "
-    f"`--set score.scorer={DINO}` sees more",
-    DINO: ", a pretrained network that the discriminators do not use",
+    f"`--set score.scorer={EFFICIENTNET}` sees more",
+    EFFICIENTNET: ", a pretrained network that training never sees",
+    DINO: ", which flatters a generator that has trained with the second critic",
     RESNET: ", a network trained on photographs",
 }
 """What a reader must know of each scorer that was not trained on the run's own data set."""

@@ -146,7 +146,7 @@ def test_images_of_another_shape_are_refused() -> None:
 
 
 def test_names_are_known_and_others_get_the_nearest() -> None:
-    assert (*TRAINED, "inception", "random", "resnet18", "dinov2") == SCORERS
+    assert (*TRAINED, "inception", "random", "resnet18", "dinov2", "efficientnet") == SCORERS
     assert tuple(ARCHITECTURES) == TRAINED
     with pytest.raises(ConfigError, match="did you mean `mnist`"):
         load_scorer("mnst")
