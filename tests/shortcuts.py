@@ -6,7 +6,6 @@ another must do without the other fixtures that change results.
 
 import pytest
 
-from tests.savings import quick_digest
 from tests.tiny import FULL_SIZE, ROUGH, TINY, patched
 
 FULL_SIZE_FOLDERS = (
@@ -49,11 +48,10 @@ def full_size_test(request, tiny_site_models):
         yield
 
 
-@pytest.fixture(scope="module")
-def quick_checksums():
-    """Checkpoints have a quicker checksum than SHA-256, which no other process accepts."""
-    with patched({"p2pgan.gan.checkpoint._digest": quick_digest}):
-        yield
+@pytest.fixture
+def rough_searches(monkeypatch):
+    """The final quality of a comparison's runs searches only a few samples for copies."""
+    monkeypatch.setattr("p2pgan.gan.scoring.quality.NEAREST_MAX", 20)
 
 
 @pytest.fixture

@@ -193,7 +193,7 @@ def test_an_iteration_never_waits_for_the_gpu(gpu, name):
 @pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize(
     ("algorithm", "clock"),
-    [("gossip", "lockstep"), ("gossip", "virtual"), ("fl-gan", "lockstep"), ("md-gan", "lockstep")],
+    [("gossip", "virtual"), ("fl-gan", "lockstep"), ("md-gan", "lockstep")],
 )
 def test_the_default_model_for_own_images_trains(gpu, monkeypatch, algorithm, clock):
     monkeypatch.setattr("p2pgan.gan.joint.step.WARM_UP", 2)

@@ -20,7 +20,10 @@ from tests.daemon.forked import Forked
 from tests.docs.terminal import done
 from tests.ports import free_ports
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("pretrained", "blank_figures")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.usefixtures("pretrained", "blank_figures", "rough_audits", "no_forecasts"),
+]
 
 MARK = re.compile(rb"(?i)zqmark\w+|MRN48\d{3}")
 SITES, RARE = ("north", "south"), "zqmarkrare"

@@ -184,6 +184,7 @@ def foreign_options(command, said):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("rough_searches")
 @pytest.mark.parametrize("situation", SITUATIONS, ids=lambda one: one.command)
 def test_the_advice_is_accepted(situation, run, request):
     command, advice, remedy, replaces, before = situation

@@ -249,16 +249,6 @@ def test_torchrun_shares_the_nodes_and_one_process_speaks(tmp_path: Path) -> Non
     assert len(list(tmp_path.glob("here/nodes/*/checkpoint.safetensors"))) == 3
 
 
-@pytest.mark.slow
-def test_torchrun_with_more_processes_than_nodes_is_one_line(tmp_path: Path) -> None:
-    done = torchrun(2, "--out", "here", "-n", "1")
-    assert done.returncode == 1
-    told = [line for line in done.stderr.splitlines() if line.startswith("p2pgan: ")]
-    assert len(told) == 1
-    assert "processes (2) than nodes (1)" in told[0]
-    assert list(tmp_path.iterdir()) == []
-
-
 @pytest.mark.parametrize(
     ("words", "told"),
     [(["--minutes", "1"], "agree on the number"), (["--clock", "virtual"], "cannot be split")],

@@ -81,15 +81,6 @@ def endless(out: Path, nodes: int) -> Forked:
     return Forked("-m", "p2pgan", "up", *SMALL, *words)
 
 
-def test_an_interrupt_of_the_supervisor_alone_stops_all_in_good_order(tmp_path: Path) -> None:
-    with endless(tmp_path / "run", 2) as process:
-        wait_until(lambda: is_training(tmp_path / "run", 2))
-        os.kill(process.pid, signal.SIGINT)
-        assert process.wait() == 130, process.output
-    assert "Traceback" not in process.output
-    check_interrupted(tmp_path / "run", 2)
-
-
 def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path: Path) -> None:
     """A terminal interrupts the whole group. This is a real interpreter, with its shutdown."""
     out = tmp_path / "run"

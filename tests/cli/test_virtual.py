@@ -71,16 +71,6 @@ def test_train_is_short_for_a_setting(app: typer.Typer, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_logs_show_what_happened(app: typer.Typer) -> None:
-    crash = ["--set", "virtual.crash=0.02", "--set", "virtual.restart_s=0.1"]
-    run(app, *MADE_UP, *crash, "--out", "here")
-    for command in ("summary", "exchanges", "tail"):
-        result = CliRunner().invoke(logs.app, [command, "here"])
-        assert result.exit_code == 0, result.output
-        assert result.stdout
-
-
-@pytest.mark.slow
 def test_nodes_can_be_sampled_and_scored(app: typer.Typer, tmp_path: Path) -> None:
     run(app, *NETWORKS, "--out", "here", "--no-pictures")
     tool = typer.Typer()

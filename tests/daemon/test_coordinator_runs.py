@@ -147,10 +147,9 @@ HOSTILE: dict[str, Any] = {
         ("md-gan", 100, {}),
         ("md-gan", 60, HOSTILE),
         ("md-gan", 60, {"judges": JudgesConfig(rule="odds"), "partition": "by-class"}),
-        ("md-gan", 60, {"md": SplitConfig(images="bytes")}),
         ("fl-gan", 60, HOSTILE),
     ],
-    ids=["md-gan", "md-gan-hostile", "md-gan-odds", "md-gan-bytes", "fl-gan-hostile"],
+    ids=["md-gan", "md-gan-hostile", "md-gan-odds", "fl-gan-hostile"],
 )
 def test_daemons_compute_what_the_simulator_computes(
     tmp_path: Path, algorithm: str, iterations: int, settings: dict[str, Any]

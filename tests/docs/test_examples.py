@@ -6,7 +6,9 @@ import runpy
 
 import pytest
 
+import p2pgan
 from tests.docs.pages import ROOT
+from tests.docs.terminal import BRIEF
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("empty_folder", "brief_library")]
 
@@ -15,7 +17,10 @@ EXAMPLES = [path for path in sorted(ROOT.glob("examples/*.py")) if path.stem != 
 
 
 @pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: path.name)
-def test_an_example_runs_as_a_script(path, capfd):
+def test_an_example_runs_as_a_script(path, capfd, monkeypatch):
+    node = p2pgan.Node
+    brief = {"iterations": 60, "batch_size": 2, "score": BRIEF["score"] | {"scorer": "random"}}
+    monkeypatch.setitem(vars(p2pgan), "Node", lambda id, **given: node(id, **given | brief))
     runpy.run_path(str(path), run_name="__main__")
     printed = capfd.readouterr()
     assert {"masks_to_images": "error", "table_gan": "surgery"}.get(path.stem, "FID") in printed.out

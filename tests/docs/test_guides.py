@@ -75,7 +75,7 @@ CHECKS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("guide", [name for name in GUIDES if name != "groups"])
-@pytest.mark.usefixtures("no_forecasts", "rough_audits")
+@pytest.mark.usefixtures("no_forecasts", "rough_audits", "rough_searches")
 def test_a_guide_works_as_written(guide, monkeypatch):
     """The guide for groups needs several folders, and has its own test."""
     if guide == "README":

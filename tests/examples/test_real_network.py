@@ -1,4 +1,4 @@
-"""The example of a real network, with fewer iterations and samples."""
+"""The example of a real network, with fewer iterations, seeds and samples."""
 
 import re
 import runpy
@@ -9,10 +9,11 @@ import pytest
 import p2pgan
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "real_network.py"
-SHORT = {"iterations": 160, "score": {"samples": 20, "final_samples": 20}}
+SHORT = {"iterations": 160, "seeds": 1, "score": {"samples": 20, "final_samples": 20}}
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("rough_searches", "blank_figures")
 def test_four_methods_pass_the_partition_and_every_node_has_a_score(tmp_path, monkeypatch, capsys):
     compare = p2pgan.compare
     monkeypatch.setitem(vars(p2pgan), "compare", lambda **given: compare(**given | SHORT))
@@ -21,7 +22,7 @@ def test_four_methods_pass_the_partition_and_every_node_has_a_score(tmp_path, mo
     printed = capsys.readouterr().out
     assert re.search(r"Rank correlation: -?[01]\.\d", printed)
     found = p2pgan.open("runs/real-network")
-    assert [row["state"] for row in found.scores] == ["finished"] * 12
+    assert [row["state"] for row in found.scores] == ["finished"] * 4
     assert {"traffic", "frontier", "time", "nodes", "samples-n11"} <= found.figures.keys()
     for run in found.runs.values():
         assert run.settings["virtual"]["latency_s"] == "overlay"

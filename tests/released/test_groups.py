@@ -81,7 +81,7 @@ def test_both_editions_of_a_group_open(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("pretrained")
+@pytest.mark.usefixtures("pretrained", "rough_audits")
 def test_a_group_goes_on_with_its_third_edition(tmp_path, monkeypatch):
     unpack("0.7.0-sites", tmp_path)
     monkeypatch.chdir("group")

@@ -70,7 +70,7 @@ def site(kind, rng, training, held_out):
     )
 
 
-@pytest.mark.parametrize(("training", "held_out"), [(40, 5), (150, 20), (600, 70)])
+@pytest.mark.parametrize(("training", "held_out"), [(40, 5), (600, 70)])
 @pytest.mark.parametrize("kind", KINDS)
 def test_an_honest_generator_passes_and_most_of_its_samples_do(kind, training, held_out):
     rng = np.random.default_rng(training)

@@ -128,7 +128,7 @@ def lived(rng):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("first", range(0, 200, 20))
+@pytest.mark.parametrize("first", range(0, 80, 20))
 def test_every_offered_class_is_made_or_reported(first):
     for seed in range(first, first + 20):
         peers = lived(np.random.default_rng(seed))

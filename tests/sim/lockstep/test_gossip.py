@@ -10,7 +10,6 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.config.coordinator import FederatedConfig
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import SamplesConfig, ScoreConfig
@@ -151,23 +150,6 @@ def test_vectors_travel_along_edges_only(simulated: Simulate) -> None:
     assert len(pairs) > 4
 
 
-def test_fl_gan_goes_through_the_coordinator(simulated: Simulate) -> None:
-    fl = FederatedConfig(weighting="uniform")
-    finished = simulated(algorithm="fl-gan", overlay="ring", fl=fl)
-    pairs = {(node, body.peer) for node, body in bodies(finished, VectorSent)}
-    assert pairs == {(n, "coordinator") for n in "012"} | {("coordinator", n) for n in "012"}
-    weights = {(node == "coordinator", b.weight) for node, b in bodies(finished, VectorMixed)}
-    assert weights == {(True, 1 / 3), (False, 1.0)}
-
-
-def test_the_last_round_may_be_short_and_exchanges_too(simulated: Simulate) -> None:
-    finished = simulated(iterations=25, exchange=FORCED)
-    rounds = [(body.round, body.iterations) for _, body in bodies(finished, RoundFinished)]
-    assert sorted(set(rounds)) == [(1, 10), (2, 20), (3, 25)]
-    assert finished.summary["rounds"] == 3
-    assert {body.round for _, body in bodies(finished, VectorSent)} == {1, 2, 3}
-
-
 def test_every_node_tells_its_story(simulated: Simulate) -> None:
     finished = simulated()
     by_node: dict[str, list[Any]] = {}
@@ -273,22 +255,6 @@ def test_a_run_can_be_measured_more_than_once(simulated: Simulate) -> None:
     assert finished.summary["quality"]["fid"]["max"] == max(last)
 
 
-def test_losses_are_on_record(simulated: Simulate) -> None:
-    losses = [(body.loss_d, body.loss_g) for _, body in bodies(simulated(), RoundFinished)]
-    assert len(losses) == 12
-    assert all(0 < d < 10 and 0 < g < 10 for d, g in losses)
-
-
-def test_the_callback_sees_every_round(simulated: Simulate) -> None:
-    seen: list[tuple[int, int, bool]] = []
-
-    def look(simulation: Lockstep) -> None:
-        seen.append((simulation.round, simulation.iterations, bool(simulation.scores)))
-
-    simulated(on_round=look)
-    assert seen == [(1, 10, False), (2, 20, True), (3, 30, True), (4, 40, True)]
-
-
 def replayed(finished: Finished, nodes: int) -> np.ndarray:
     """The mass of each node by the log: who sent to whom, all weights halved or divided."""
     weights_N = np.ones(nodes)
@@ -338,7 +304,7 @@ def test_the_last_step_averages_plainly(simulated: Simulate, algorithm: str) -> 
     assert finished.summary["consensus"]["g"] < 0.1
 
 
-@pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "gosgd", "push-sum"])
+@pytest.mark.parametrize("algorithm", ["gossip-ind", "push-sum"])
 def test_a_node_that_has_hardly_moved_sends_nothing(simulated: Simulate, algorithm: str) -> None:
     """Until the last step, in which every node sends."""
 

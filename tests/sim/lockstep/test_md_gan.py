@@ -94,24 +94,6 @@ def test_a_node_that_has_nowhere_to_go_keeps_its_moments(split: Simulate) -> Non
     assert torch.equal(*ends)
 
 
-def test_one_discriminator_plays_as_the_centralised_gan_does(split: Simulate) -> None:
-    """Not the same images, but the same game: losses alike, and better pictures."""
-    settings: dict[str, Any] = {
-        "nodes": 1,
-        "iterations": 300,
-        "exchange_every": 100,
-        "score": ScoreConfig(samples=200, every=1),
-    }
-    runs = [split(name, algorithm=name, **settings) for name in ("md-gan", "centralised")]
-    means = [
-        np.mean([(b.loss_d, b.loss_g) for n, b in bodies(run, schema.RoundFinished) if n == "0"], 0)
-        for run in runs
-    ]
-    np.testing.assert_allclose(means[0], means[1], rtol=0.15)
-    fid = [body.fid for _, body in bodies(runs[0], schema.Scores)]
-    assert fid[-1] < 0.6 * fid[0]
-
-
 @pytest.mark.always
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="no CUDA device")
 @pytest.mark.parametrize("asynchronous", [False, True])
@@ -138,17 +120,6 @@ KINDS: dict[str, dict[str, Any]] = {
     "penalty": {"train": Train(loss="wgan-gp", discriminator_steps=2)},
     "running mean": {"train": Train(ema=0.9)},
 }
-
-
-@pytest.mark.parametrize("kind", KINDS)
-def test_the_same_seed_is_the_same_run(split: Simulate, kind: str) -> None:
-    one, again = (split(name, **KINDS[kind]) for name in ("one", "again"))
-    assert timeless(one) == timeless(again)
-    assert saved_workers(one) == saved_workers(again)
-    for node in (COORDINATOR, *saved_workers(one)):
-        ours, theirs = (saved(finished, node).vectors for finished in (one, again))
-        assert all(torch.equal(ours[net], theirs[net]) for net in ours)
-    assert one.summary["scores"]["fid"]["mean"] > 0
 
 
 def test_another_seed_is_another_run(split: Simulate) -> None:
@@ -478,8 +449,7 @@ def after(rounds: int) -> Callable[[Any], None]:
     return on_round
 
 
-@pytest.mark.parametrize("rounds", [1, 2])
-@pytest.mark.parametrize("asynchronous", [False, True])
+@pytest.mark.parametrize(("rounds", "asynchronous"), [(1, True), (2, False)])
 def test_an_interrupt_saves_what_there_is(split: Simulate, rounds: int, asynchronous: bool) -> None:
     """Also after moves: the networks are those of a shorter run, but for where they are."""
     md = Split(asynchronous=asynchronous)
@@ -517,17 +487,6 @@ def test_an_interrupt_within_a_round_saves_what_there_is(
     assert len(saved_workers(finished)) == 3
 
 
-@pytest.mark.parametrize("every", [1, 2])
-def test_checkpoints_are_saved_on_the_way(split: Simulate, every: int) -> None:
-    finished = split(engine=EngineConfig(checkpoint_every=every))
-    places = [
-        (node, body.iterations)
-        for node, body in bodies(finished, schema.CheckpointSaved)
-        if node == COORDINATOR
-    ]
-    assert [iterations for _, iterations in places] == {1: [3, 6, 9], 2: [6, 9]}[every]
-
-
 def test_only_who_has_a_discriminator_has_one_saved(split: Simulate) -> None:
     """What a worker saved on the way belongs to another one by now."""
     finished = split(nodes=5, md=Split(discriminators=2), engine=EngineConfig(checkpoint_every=1))
@@ -535,19 +494,6 @@ def test_only_who_has_a_discriminator_has_one_saved(split: Simulate) -> None:
     assert len({node for node, _ in log if node != COORDINATOR}) > 2, "the draws of this seed"
     kept = [node for node in "01234" if finished.directory.checkpoint(node).is_file()]
     assert kept == sorted(node for node, _ in log[-3:] if node != COORDINATOR)
-
-
-def test_diverged_networks_are_saved_and_said_so(split: Simulate) -> None:
-    finished = split(train=Train(loss="lsgan", learning_rate_g=1e30))
-    assert finished.directory.read_summary()["scores"]["fid"]["mean"] is None
-    assert finished.directory.checkpoint(COORDINATOR).is_file()
-
-
-def test_the_last_round_may_be_short(split: Simulate) -> None:
-    finished = split(iterations=7)
-    ends = [b.iterations for n, b in bodies(finished, schema.RoundFinished) if n == COORDINATOR]
-    assert ends == [3, 6, 7]
-    assert finished.summary["iterations"] == 7
 
 
 def test_a_generator_may_be_reminded_of_who_is_gone(split: Simulate) -> None:

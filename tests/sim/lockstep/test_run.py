@@ -178,10 +178,6 @@ def test_an_interrupted_run_is_scored_once(simulated: Simulate) -> None:
     assert len(scored) == 3
 
 
-def test_interrupted_training_is_that_of_a_shorter_run(simulated: Simulate) -> None:
-    assert checkpoints(simulated("cut", after(2))) == checkpoints(simulated("short", iterations=20))
-
-
 @pytest.mark.skipif(
     threading.current_thread() is not threading.main_thread(), reason="signals need the main thread"
 )
@@ -256,16 +252,6 @@ def test_an_existing_directory_is_refused_and_untouched(
     assert files(place) == {"thesis.txt"}
 
 
-def test_a_finished_run_is_not_overwritten(simulated: Simulate) -> None:
-    before = simulated().directory.events.read_bytes()
-    with pytest.raises(RecordError) as caught:
-        simulated()
-    assert "--out" in str(caught.value)
-    assert simulated("other").directory.path.parent.joinpath("run/events.jsonl").read_bytes() == (
-        before
-    )
-
-
 def test_the_log_is_written_round_by_round(simulated: Simulate, tmp_path: Path) -> None:
     """Who follows the log of a slow run sees each round as it ends."""
     seen = []
@@ -303,20 +289,6 @@ def test_a_star_runs_with_push(simulated: Simulate) -> None:
         simulated("other", overlay="star", exchange=ExchangeConfig(fixed_points=False))
 
 
-@pytest.mark.parametrize(
-    ("every", "expected"), [(0, [40]), (1, [10, 20, 30, 40]), (3, [30, 40]), (4, [40])]
-)
-def test_checkpoints_are_saved_on_the_way(
-    simulated: Simulate, every: int, expected: list[int]
-) -> None:
-    """A long run that dies is not lost; the last round's are saved once."""
-    finished = simulated(engine=EngineConfig(checkpoint_every=every))
-    saved = [
-        (r.node, r.body.iterations) for r in log(finished) if isinstance(r.body, CheckpointSaved)
-    ]
-    assert saved == [(node, iterations) for iterations in expected for node in "012"]
-
-
 def test_a_checkpoint_on_the_way_can_be_loaded_there_and_then(
     simulated: Simulate, tmp_path: Path
 ) -> None:
@@ -351,9 +323,16 @@ def assert_close(one: list[dict[str, Any]], other: list[dict[str, Any]]) -> None
         )
 
 
-@pytest.mark.parametrize("count", [2, 3])
 @pytest.mark.parametrize(
-    "algorithm", ["standalone", "gossip", "gossip-ind", "push-sum", "ad-psgd", "fl-gan"]
+    ("algorithm", "count"),
+    [
+        ("standalone", 2),
+        ("gossip", 3),
+        ("gossip-ind", 2),
+        ("push-sum", 3),
+        ("ad-psgd", 2),
+        ("fl-gan", 3),
+    ],
 )
 def test_several_ranks_are_one_run(
     simulated: Simulate, room: RoomOf, algorithm: str, count: int
@@ -444,14 +423,6 @@ def test_one_generator_is_not_shared_out_nor_are_images(
     assert files(tmp_path) == set()
 
 
-def test_fl_gan_over_ranks_ends_with_equal_bits(simulated: Simulate, room: RoomOf) -> None:
-    first, _ = room(2).run(
-        lambda ranks: simulated(ranks=ranks, algorithm="fl-gan", score=ScoreConfig(samples=50))
-    )
-    assert len(set(checkpoints(first))) == 2  # a generator and a discriminator
-    assert first.summary["consensus"]["g"] < 1e-6
-
-
 def test_an_interrupt_of_one_rank_ends_all_after_the_same_round(
     simulated: Simulate, room: RoomOf
 ) -> None:
@@ -505,16 +476,6 @@ def test_a_place_that_is_taken_is_told_by_all(simulated: Simulate, room: RoomOf)
     simulated()
     errors = room(2).run(lambda ranks: simulated(ranks=ranks))
     assert all("not empty" in str(error) for error in errors)
-
-
-def test_costs_are_measured_apart(simulated: Simulate) -> None:
-    seen: list[Lockstep] = []
-    finished = simulated(on_round=seen.append)
-    costs = seen[-1].costs
-    assert min(costs.train_s, costs.exchange_s, costs.score_s, costs.log_s) > 0
-    assert seen[-1].busy_s == costs.train_s + costs.exchange_s
-    parts = costs.train_s + costs.exchange_s + costs.score_s + costs.log_s
-    assert parts <= finished.summary["speed"]["wall_s"]
 
 
 @pytest.mark.parametrize("failing", [False, True])

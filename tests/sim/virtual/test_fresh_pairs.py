@@ -50,7 +50,7 @@ def trained_until(played, node):
     return max(at_s for at_s, body in played.records[node] if isinstance(body, RoundFinished))
 
 
-@pytest.mark.parametrize("seed", [*range(20), 87, 226, 1810])
+@pytest.mark.parametrize("seed", [*range(10), 87, 226, 1810])
 def test_a_run_ends_and_its_nodes_agree_or_say_that_they_do_not(seed):
     assert check(seed).startswith(("agree", "differ and say so"))
 

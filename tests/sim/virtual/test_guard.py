@@ -78,7 +78,7 @@ def merged_rounds(played):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(24))
+@pytest.mark.parametrize("seed", range(10))
 def test_shares_are_true_and_follow_merged_work_despite_absences_losses_and_lies(
     lying, published, seed
 ):

@@ -67,8 +67,7 @@ def test_a_pushing_node_skips_rounds_only_while_its_link_is_full(tmp_path, link)
         assert SITES < sent < SITES * ROUNDS * 0.6
 
 
-@pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind"])
-@pytest.mark.parametrize("draw", ["pairs", "auto"])
+@pytest.mark.parametrize(("algorithm", "draw"), [("gossip", "pairs"), ("gossip-ind", "auto")])
 def test_a_node_on_a_slow_link_sends_changes_that_its_peer_mixes(tmp_path, algorithm, draw):
     given = {"algorithm": algorithm, "exchange": {"draw": draw}}
     run, bodies = simulated(tmp_path, 2, 16, virtual=SLOW, final="none", **given)

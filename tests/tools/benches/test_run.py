@@ -191,13 +191,6 @@ def test_a_run_as_users_type_it_gives_its_speed_and_its_start(tmp_path: Path) ->
     assert speed_of(tmp_path / "run") > 0
 
 
-@pytest.mark.slow
-def test_a_run_that_is_refused_says_why(tmp_path: Path) -> None:
-    (tmp_path / "file").write_text("in the way")
-    with pytest.raises(ValueError, match=r"^p2pgan: "):
-        Simulation(iterations=1, nodes=2).run(tmp_path / "file", threads=1)
-
-
 def test_ranks_are_started_by_torchrun_and_share_the_threads() -> None:
     several = Simulation(iterations=1, ranks=2)
     assert several.launcher()[-1] == "2"

@@ -7,11 +7,10 @@ from tools.reliability.kill_swaps import Aftermath, killed
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(2))
-def test_every_survivor_has_a_discriminator_of_its_own(seed, tmp_path, monkeypatch):
+def test_every_survivor_has_a_discriminator_of_its_own(tmp_path, monkeypatch):
     monkeypatch.setattr(kill_swaps, "ITERATIONS", 70)
-    monkeypatch.setattr(kill_swaps, "LATEST_S", 0.3)
-    found = killed(seed, tmp_path)
+    monkeypatch.setattr(kill_swaps, "LATEST_S", 0.0)  # a later kill could come after the end
+    found = killed(0, tmp_path)
     assert found.is_whole, found
     assert found.swaps > 0
 

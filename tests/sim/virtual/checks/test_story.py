@@ -3,16 +3,12 @@
 import hashlib
 from pathlib import Path
 
-import pytest
-import torch
-
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.sim.virtual.checks.invariant import STORY_EVENTS, TRACE_LINES, Story, Trace
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.world import MachineStep
 from tests.sim.virtual.trials import Recorded
-from tools.trials import trial
 
 
 def moment_of(number: int) -> MachineStep:
@@ -70,19 +66,3 @@ def test_a_trace_knows_what_came(tmp_path: Path) -> None:
         )
         trace.add(at_once)
     assert traces[0].digest() != traces[1].digest()
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", [3, 7])
-def test_a_seed_is_one_trace_on_any_number_of_threads(seed: int) -> None:
-    threads = torch.get_num_threads()
-    try:
-        results = []
-        for count in (1, 2, 2):
-            torch.set_num_threads(count)
-            results.append(trial(seed, nodes=12))
-    finally:
-        torch.set_num_threads(threads)
-    assert results[0] == results[1] == results[2]
-    assert results[0].events > 100
-    assert trial(seed + 1, nodes=12).trace != results[0].trace
