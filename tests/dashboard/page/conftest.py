@@ -1,5 +1,6 @@
 """A browser that is there anyway, and pages in it that must not complain."""
 
+import re
 import shutil
 from collections.abc import Callable
 from functools import cache
@@ -22,6 +23,8 @@ FLAGS = ["--no-sandbox", "--disable-gpu", "--disable-software-rasterizer"]
 """Emulating a GPU takes more time than drawing without one."""
 
 PHONE, DESK = {"width": 390, "height": 844}, {"width": 1440, "height": 900}
+
+SERVER_GONE = re.compile(r"net::ERR_(CONNECTION_(REFUSED|RESET|CLOSED)|EMPTY_RESPONSE)")
 
 Open = Callable[..., Page]
 """Opens an address and waits until the page is drawn; options as of a Playwright context."""
@@ -52,12 +55,16 @@ def tab(browser):
 
 @pytest.fixture
 def show(tab):
-    """A console error or warning fails the test, unless it reports a failed API request."""
+    """A console error or warning fails the test, unless it reports a failed API request.
+
+    A test's server may end before its page does, so a lost connection is no complaint either.
+    """
     complaints: list[str] = []
     pages: set[Page] = set()
 
     def heard(message):
-        if message.type in ("error", "warning") and "/api/" not in message.location["url"]:
+        is_excused = "/api/" in message.location["url"] or SERVER_GONE.search(message.text)
+        if message.type in ("error", "warning") and not is_excused:
             complaints.append(message.text)
 
     def failed(error):

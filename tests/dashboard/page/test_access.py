@@ -86,11 +86,15 @@ UNREACHED = """() => [...document.querySelectorAll("a[href], button, input, sele
 
 
 def unreached(page):
-    """Controls that Tab does not come to."""
+    """Controls that Tab does not come to. A card that comes into view adds some for a next lap."""
     page.evaluate("addEventListener('focusin', ({ target }) => (target.wasFocused = true))")
-    for _ in range(page.locator(":is(a, button, input, select, [tabindex]):visible").count() + 9):
-        page.keyboard.press("Tab")
-    return page.evaluate(UNREACHED)
+    controls = page.locator(":is(a, button, input, select, [tabindex]):visible")
+    for _ in range(3):
+        for _ in range(controls.count() + 9):
+            page.keyboard.press("Tab")
+        if not (left := page.evaluate(UNREACHED)):
+            break
+    return left
 
 
 def test_every_view_bears_long_names_on_a_phone(site, show, folder):
@@ -120,5 +124,6 @@ def test_strip_map_and_film_need_no_scrolling(site, show, folder):
     page = show(site, viewport=DESK)
     expect(page.get_by_test_id("strip")).to_contain_text("FID")
     for card in ("strip", "map", "film"):
+        expect(page.get_by_test_id(card)).to_be_visible()
         box = page.get_by_test_id(card).bounding_box()
         assert box["y"] + box["height"] <= page.locator("#time").bounding_box()["y"]

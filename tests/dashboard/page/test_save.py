@@ -8,6 +8,7 @@ from playwright.sync_api import expect
 
 from p2pgan.data.sheets import png_sheet
 from p2pgan.record.schema import SamplesSaved
+from tests.dashboard.page.conftest import scrolled_to
 
 pytestmark = pytest.mark.slow
 
@@ -35,6 +36,8 @@ def test_cards_are_saved_with_the_moment_and_the_choices_shown(show, folder, sit
     page.locator("#nodes button.save").press("Enter")
     assert [line.split(",")[0] for line in saved(page, "CSV").splitlines()] == ["Node", "b"]
 
+    scrolled_to(page, "matrix")  # it is read only in view
+    page.wait_for_function("() => document.querySelector('#matrix .cells').saved().ids.length")
     page.locator("#matrix button.save").press("Enter")
     assert "a,b,0" in saved(page, "CSV")
 
