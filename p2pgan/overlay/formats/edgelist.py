@@ -11,6 +11,7 @@ them in comment lines, which other readers ignore:
 
 import ast
 import re
+import unicodedata
 import warnings
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -292,11 +293,19 @@ def _id(cell: str) -> str:
 
 
 def _value(name: str, cell: str, notation: Notation, at: str) -> Any:
-    number = notation.number(cell, at, OverlayError)
+    number = notation.number(_without_unit(cell, name), at, OverlayError)
     if number is None and name in NUMERIC:
         expected = f"a number in the column `{name}`, or attributes such as `{{'latency_ms': 20}}`"
         raise OverlayError(expected=expected, got=f"`{cell[:80]}`", at=at, hint=_LAYOUTS)
     return {"true": True, "false": False}.get(cell.lower(), cell) if number is None else number
+
+
+def _without_unit(cell: str, name: str) -> str:
+    """Returns a cell such as `12 ms` without its unit, if that is the unit of its column."""
+    quantity, _, _ = name.rpartition("_")
+    match = re.fullmatch(r"(.*[0-9]) ?(\D+)", cell)
+    is_repeated = match and property_of(name) and _name_of(f"{quantity} {match[2]}") == name
+    return match[1] if match and is_repeated else cell
 
 
 def _check_names(places: Mapping[str, str]) -> None:
@@ -309,7 +318,8 @@ def _check_names(places: Mapping[str, str]) -> None:
             raise OverlayError(expected="a node id", got=f"`{name}`", at=at, hint=hint)
         if are_numbers and GROUPED.fullmatch(name):
             raise ambiguous(OverlayError, name, at)
-        other = spellings.setdefault(" ".join(name.casefold().rstrip(".").split()), name)
+        words = unicodedata.normalize("NFKC", name).casefold().rstrip(".").split()
+        other = spellings.setdefault(" ".join(words), name)
         if other != name and len(name) > 1:
             raise OverlayError(
                 message=f"cannot tell if `{other}` and `{name}` are one node or two",

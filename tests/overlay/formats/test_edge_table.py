@@ -48,6 +48,9 @@ def test_edges_as_they_are_written(edges_in, text, edges):
         ("a,b,1\nTotal,,1", "not edges"),
         ("a b\nTotal 1", "totals"),
         ("Oslo bern\nbern oslo", "one node or two"),
+        ("Oslo bern\nbern \uff2fslo", "one node or two"),
+        ("source,target,latency_ms\na,b,2 s", "`2 s`"),
+        ("source,target,bandwidth_mbps\na,b,2 MBps", "`2 MBps`"),
         ("a,b\n#REF!,b", "#REF!"),
         ("a,b,1\nb,c,1,5", "at most 3 columns"),
         ("a;b;2\nb;c;2.000", "2 or 2000"),
@@ -208,3 +211,8 @@ def test_neither_header_nor_value_becomes_a_node_whichever_column_is_missing(gra
 def test_nodes_with_their_values_are_no_edges(edges_in, text):
     with pytest.raises(OverlayError, match="column"):
         edges_in(text)
+
+
+def test_a_cell_may_repeat_the_unit_of_its_column(graph_in):
+    graph = graph_in("from;to;Latency (ms);bandwidth_mbps;Loss (%)\na;b;2,5 ms;10Mbps;1 %")
+    assert graph.edges["a", "b"] == {"latency_ms": 2.5, "bandwidth_mbps": 10, "loss_percent": 1}
