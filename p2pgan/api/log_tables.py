@@ -7,7 +7,7 @@ import msgspec
 
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.files import natural
-from p2pgan.overlay.maps import TrafficGraph, traffic_graph
+from p2pgan.overlay.graph import TrafficGraph, traffic_graph
 from p2pgan.record import schema
 from p2pgan.record.order import RecordClock
 from p2pgan.record.rundir import Log, records_of

@@ -39,7 +39,7 @@ from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.modules.task_network import TaskNetwork, layer_of, task_samples
 from p2pgan.gan.sampler import Sampler, array_values, separated, with_masks
 from p2pgan.gan.stretching import squeezing
-from p2pgan.overlay.maps import Topology, TrafficGraph
+from p2pgan.overlay.graph import Topology, TrafficGraph
 from p2pgan.pixels import Floats
 from p2pgan.plan.own_code.loading import admit
 from p2pgan.plan.scoring import spread_out

@@ -26,8 +26,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.compression.codec import Codec
-from p2pgan.compression.formats import FLOAT32, WORD_BYTES
+from p2pgan.compression.formats import FLOAT32, WORD_BYTES, Codec
 
 ESCAPE: Final = 255
 

@@ -9,8 +9,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.compression.codec import Codec
-from p2pgan.compression.formats import WORD_BYTES
+from p2pgan.compression.formats import WORD_BYTES, Codec
 from p2pgan.config.robust import AIMED
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network

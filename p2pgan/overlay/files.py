@@ -13,7 +13,7 @@ from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.overlay.formats import edgelist, markup, nodelink
 from p2pgan.overlay.graph import NUMERIC, Overlay, RawEdge, RawGraph, assemble, composed
-from p2pgan.overlay.maps import without_parallel_links
+from p2pgan.overlay.properties import without_parallel_links
 from p2pgan.text.decoding import decode
 from p2pgan.text.numbers import Notation
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
 from numbers import Real
-from typing import Any
+from typing import Any, TypeAlias
 
 import networkx as nx
 
@@ -477,3 +477,22 @@ def _shortened_components(components: list[tuple[str, ...]]) -> str:
 def _shortened(component: tuple[str, ...]) -> str:
     shown = ", ".join(f"`{node}`" for node in islice(component, _SHOWN))
     return shown + (f", … ({len(component)} nodes)" if len(component) > _SHOWN else "")
+
+
+Topology: TypeAlias = nx.Graph
+"""The graph of an overlay, as networkx has it."""
+
+TrafficGraph: TypeAlias = nx.DiGraph
+"""A graph whose edges lead from senders to receivers."""
+
+
+def traffic_graph(nodes: Iterable[str], flows: Iterable[tuple[str, str, int, int]]) -> TrafficGraph:
+    """Sums up flows, each a sender, a receiver, a number of `transfers` and their `bytes`."""
+    graph = nx.DiGraph()
+    graph.add_nodes_from(nodes)
+    for sender, receiver, transfers, size_bytes in flows:
+        graph.add_edge(sender, receiver)
+        edge = graph.edges[sender, receiver]
+        edge["transfers"] = edge.get("transfers", 0) + transfers
+        edge["bytes"] = edge.get("bytes", 0) + size_bytes
+    return graph

@@ -1,4 +1,4 @@
-"""Reads the properties of links and machines from the attributes of an overlay.
+"""Reads the properties of links and machines from an overlay, and derives those of routes.
 
 Any edge may have `latency_s`, `bandwidth_mbps` and `loss`, and any node may have `iteration_s`. An
 edge may also state them under other usual names that have a unit, such as `rtt_ms`.
@@ -10,7 +10,9 @@ leaves out is unknown rather than ideal, so such a link gets the median of the o
 import math
 import re
 import sys
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property, lru_cache
 from itertools import pairwise
 from statistics import median
@@ -19,7 +21,7 @@ from typing import Any, Final
 import networkx as nx
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay.graph import Attributes, Overlay, json_text
+from p2pgan.overlay.graph import Attributes, Overlay, RawEdge, RawGraph, json_text
 from p2pgan.text.notes import note
 from p2pgan.text.numbers import Notation
 
@@ -281,3 +283,62 @@ def _number(
             expected=f"a number {expected} as `{key}`", got=f"`{json_text(value)}`", at=at
         )
     return float(number / divisor)
+
+
+_HOP_S = 1e-9
+"""Among equally quick routes, this prefers the one with fewest hops."""
+
+
+def without_parallel_links(parts: RawGraph) -> RawGraph:
+    """Returns a multigraph with one edge for all the links between two nodes; others unchanged."""
+    if not parts.is_multigraph:
+        return parts
+    bundles: dict[tuple[str, ...], list[RawEdge]] = {}
+    for edge in parts.edges:
+        ends = [str(edge.source), str(edge.target)]
+        bundles.setdefault(tuple(ends if parts.directed else sorted(ends)), []).append(edge)
+    edges = [replace(links[0], attributes=_together(links)) for links in bundles.values()]
+    return replace(parts, edges=edges, is_multigraph=False)
+
+
+def _together(links: Sequence[RawEdge]) -> dict[str, Any]:
+    """Returns the links' summed bandwidth, their least delay and loss, and else the first's."""
+    merged, stated = {}, [with_units_in_names(link.attributes) for link in links]
+    for name in dict.fromkeys(name for one in stated for name in one):
+        values = [one[name] for one in stated if name in one]
+        meaning = property_of(name) if all(type(one) in (int, float) for one in values) else ""
+        if meaning == "bandwidth_mbps":
+            merged[name] = sum(values)
+        else:
+            merged[name] = min(values) if meaning else values[0]
+    return merged
+
+
+def hub_of(overlay: Overlay) -> str:
+    """Returns the node that has most neighbors; of several, the first."""
+    return max(overlay.nodes, key=overlay.graph.degree)
+
+
+def routes_from_hub(overlay: Overlay) -> dict[str, dict[str, float]]:
+    """Returns the delay and bandwidth between each node and the one that has most neighbors.
+
+    They are those of the quickest route: the sum of its delays, and its least bandwidth. A property
+    that the overlay does not state is left out.
+    """
+    with suppress(OverlayError):  # a simulation of the links reports a bad value
+        delays, bandwidths = (
+            link_values(overlay, name) for name in ("latency_s", "bandwidth_mbps")
+        )
+        if not (delays or bandwidths):
+            return {}
+        hub = hub_of(overlay)
+        paths = nx.single_source_dijkstra_path(
+            overlay.graph, hub, weight=lambda a, b, _: delays.get((a, b), 0.0) + _HOP_S
+        )
+        routes: dict[str, dict[str, float]] = {}
+        for node, path in paths.items():
+            routes[node] = {"latency_s": sum(delays.get(edge, 0.0) for edge in pairwise(path))}
+            if limits := [bandwidths[edge] for edge in pairwise(path) if edge in bandwidths]:
+                routes[node]["bandwidth_mbps"] = min(limits)
+        return routes
+    return {}

@@ -18,7 +18,7 @@ from p2pgan.files import write_atomic
 from p2pgan.overlay import files, generate
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay, assemble, take_apart
-from p2pgan.overlay.maps import without_parallel_links
+from p2pgan.overlay.properties import without_parallel_links
 from p2pgan.overlay.schedules import ROUNDS_MAX, SCHEDULE, schedule_of
 from p2pgan.user_code import blamed, defined_at
 

@@ -16,10 +16,9 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.robust import DATA_KINDS
-from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.memory import Stream
-from p2pgan.data.partition import poisoned
+from p2pgan.data.partition import BatchSampler, poisoned
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of

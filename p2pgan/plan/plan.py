@@ -16,7 +16,7 @@ from itertools import accumulate
 import numpy as np
 from torch import Tensor
 
-from p2pgan.compression.codec import Codec, Sender
+from p2pgan.compression.formats import Codec, Sender
 from p2pgan.compression.sparse import Copies, SparseCodec
 from p2pgan.config.image_form import aspect_text, ratio_of
 from p2pgan.config.inherited import carried_settings

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final, NamedTuple, TypeVar
 
-from p2pgan.compression import codec
+from p2pgan.compression import formats
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings
@@ -16,7 +16,7 @@ from p2pgan.mixing.algorithms import Algorithm, Family, algorithm
 from p2pgan.mixing.coordinator import batch_count
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import with_terms_of
-from p2pgan.overlay.maps import hub_of, routes_from_hub
+from p2pgan.overlay.properties import hub_of, routes_from_hub
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.record.schema import Tally
 from p2pgan.record.traffic import vectors_of
@@ -141,7 +141,7 @@ class System:
         return ()
 
     @property
-    def codec_format(self) -> codec.Name:
+    def codec_format(self) -> formats.Name:
         """The number format of networks on the wire."""
         return self.config.codec.format
 
@@ -269,7 +269,7 @@ class MdGan(Star):
     """The coordinator trains the only generator, and the workers hold discriminators."""
 
     consensus_nets = ("D",)
-    codec_format: codec.Name = "float32"
+    codec_format: formats.Name = "float32"
 
     def round_nodes(self, nodes: int) -> int:
         return self.config.md.discriminators or nodes

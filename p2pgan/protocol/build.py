@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from p2pgan.protocol import common_sum as sharing
 from p2pgan.protocol.coordinator.fl_gan import AsgdCoordinator, FlGanCoordinator, FlGanWorker
 from p2pgan.protocol.coordinator.fl_gan_masked import MaskedCoordinator, MaskedWorker
 from p2pgan.protocol.coordinator.md_gan import MdGanCoordinator
@@ -10,7 +11,6 @@ from p2pgan.protocol.coordinator.settings import CoordinatorSettings, FlGan, Wor
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.settings import NodeSettings, PeerSettings
-from p2pgan.protocol.sharing import machines as sharing
 
 
 def machine_of(settings: NodeSettings) -> Machine:

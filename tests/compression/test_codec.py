@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.compression.codec import VALUES_AT_ONCE, Codec, Name
+from p2pgan.compression.formats import VALUES_AT_ONCE, Codec, Name
 
 NAMES: tuple[Name, ...] = ("float32", "bfloat16", "int8")
 TRAINED, SIZE = 700, 710

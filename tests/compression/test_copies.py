@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.compression.codec import Codec
+from p2pgan.compression.formats import Codec
 from p2pgan.compression.sparse import FIRST, ONLY, UNCONFIRMED_MAX, Copies, SparseCodec
 
 SIZE = 400

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.compression.codec import Codec, Name, Sender
+from p2pgan.compression.formats import Codec, Name, Sender
 
 TRAINED, SIZE = 200, 210
 MESSAGES = 300

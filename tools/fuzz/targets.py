@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import torch
 
-from p2pgan.compression.codec import ANY_SIGN, Codec
+from p2pgan.compression.formats import ANY_SIGN, Codec
 from p2pgan.config.toml import config_from, tables_of, to_tables
 from p2pgan.daemon import control
 from p2pgan.daemon.http import HealthServer

@@ -28,12 +28,13 @@ from p2pgan.daemon.network.circuits.routing import Routing, Station
 from p2pgan.daemon.network.circuits.sealing import is_envelope
 from p2pgan.daemon.network.circuits.switch import End, Trunk
 from p2pgan.daemon.network.dialer import Dialer
-from p2pgan.daemon.network.intake import Intake, Source
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.names import places_of
 from p2pgan.daemon.network.sockets import (
     LINGER_MS,
     Heard,
+    Intake,
+    Source,
     endpoint,
     has_message,
     listen,

@@ -1,5 +1,4 @@
 """Lockstep exchanges that are more than one product `W X`, and the log records of all exchanges.
-and users' mixers.
 
 The rules are those of the daemons (`p2pgan.mixing.robust`, `p2pgan.mixing.attacks`). But an
 attacker here knows the vectors of all nodes, the worst case; a real one knows those it has

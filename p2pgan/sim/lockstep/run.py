@@ -34,8 +34,7 @@ from p2pgan.results.summary import Outcome, summary
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.gossip import Lockstep, check_size
-from p2pgan.sim.lockstep.md_gan import MdGanLockstep
-from p2pgan.sim.lockstep.md_joint import JointLockstep
+from p2pgan.sim.lockstep.md_gan import JointLockstep, MdGanLockstep
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import (
     Finished,

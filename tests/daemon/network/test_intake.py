@@ -9,8 +9,8 @@ from typing import Any, Final
 import pytest
 import zmq
 
-from p2pgan.daemon.network import intake
-from p2pgan.daemon.network.intake import (
+from p2pgan.daemon.network import sockets
+from p2pgan.daemon.network.sockets import (
     DRIFT_BYTES,
     GROWTH_BYTES,
     HELD_BYTES,
@@ -49,10 +49,10 @@ class Kernel:
 @pytest.fixture
 def kernel(monkeypatch: pytest.MonkeyPatch) -> Kernel:
     made = Kernel()
-    monkeypatch.setattr(intake, "received_bytes", made.came.get)
-    monkeypatch.setattr(intake, "cut", made.gone.append)
+    monkeypatch.setattr(sockets, "received_bytes", made.came.get)
+    monkeypatch.setattr(sockets, "cut", made.gone.append)
     for pause in ("LOOK_S", "WATCH_S"):
-        monkeypatch.setattr(intake, pause, 0.0)
+        monkeypatch.setattr(sockets, pause, 0.0)
     return made
 
 
@@ -107,7 +107,7 @@ def test_strangers_cannot_have_members_cut_by_many_small_connections(kernel: Ker
 def test_strangers_leave_descriptors_for_others(
     kernel: Kernel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(intake, "descriptors", lambda: 10 / STRANGERS)
+    monkeypatch.setattr(sockets, "descriptors", lambda: 10 / STRANGERS)
     connections = Intake()
     for descriptor in range(15):
         connections.opened(descriptor)
@@ -185,8 +185,8 @@ def test_connections_are_looked_at_once_a_second_or_when_the_process_has_grown(
 ) -> None:
     size = [1_000_000]
     looks: list[int] = []
-    monkeypatch.setattr(intake, "resident_bytes", lambda: size[0])
-    monkeypatch.setattr(intake, "received_bytes", looks.append)
+    monkeypatch.setattr(sockets, "resident_bytes", lambda: size[0])
+    monkeypatch.setattr(sockets, "received_bytes", looks.append)
     connections = Intake()
     connections.opened(7)
     for now, grown, looked in (

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.coordinator.md_gan_placement import Placement
+from p2pgan.protocol.coordinator.md_gan import Placement
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Expect, Message, Move, Release

@@ -10,9 +10,9 @@ import numpy as np
 from p2pgan.mixing.secure_sum import WORD, Masks
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.common_sum import SharingPeer
 from p2pgan.protocol.messages import Summing
 from p2pgan.protocol.settings import SumSettings
-from p2pgan.protocol.sharing.machines import SharingPeer
 from tests.protocol.party import Party
 
 WORDS = 5

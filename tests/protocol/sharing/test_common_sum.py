@@ -9,9 +9,9 @@ import pytest
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.build import machine_of
+from p2pgan.protocol.common_sum import SharingPeer
 from p2pgan.protocol.messages import Member, Summing
 from p2pgan.protocol.settings import PeerSettings
-from p2pgan.protocol.sharing.machines import SharingPeer
 from tests.protocol.sharing.sharers import COMPLETE, RING, Sharers, common, sum_of
 
 

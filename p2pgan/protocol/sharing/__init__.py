@@ -1,1 +1,0 @@
-"""The secure sum of statistics over the nodes' private test images."""
