@@ -21,7 +21,6 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.training import TrainConfig
-from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.checkpoint import Memory, ResumableSampler, to_bytes, to_tensor
 from p2pgan.gan.hardware import (
     Hardware,
@@ -40,7 +39,7 @@ from p2pgan.gan.players import Adam, Player, Sgd, StepCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.stores import Stores
 from p2pgan.gan.tasks import GanTask, Losses, SingleTask, Task
-from p2pgan.gan.training_step import Batch, Block, Feed, Game
+from p2pgan.gan.training_step import Augmenter, Batch, Block, Feed, Game
 from p2pgan.seeds import go_to, position
 from p2pgan.types import NETS, Net
 

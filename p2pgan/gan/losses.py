@@ -76,7 +76,7 @@ def zero_centred_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: T
     R1 and R2 are the mean of `‖∂critic/∂x‖²` over real and over generated images. `share_NB` only
     gives the result's shape.
 
-    Source: Mescheder et al. 2018, eq. 9 and 10. `p2pgan.gan.zero_centred` has a faster version.
+    Source: Mescheder et al. 2018, eq. 9 and 10. `p2pgan.gan.training_step` has a faster version.
     """
     total_N = torch.zeros_like(share_NB[:, 0])
     for images in (real, fake):

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.augmentation import BRIGHTNESS, PROBABILITY_MAX, RAMP_IMAGES, Augmenter
+from p2pgan.gan.training_step import BRIGHTNESS, PROBABILITY_MAX, RAMP_IMAGES, Augmenter
 
 IMAGES = torch.from_numpy(np.random.default_rng(0).normal(size=(2, 40, 3, 8, 16)))
 UNIFORMS = torch.from_numpy(np.random.default_rng(1).random((6, 2, 40)))

@@ -10,8 +10,7 @@ from p2pgan.gan.cohort import game_of
 from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.tasks import mean_losses
-from p2pgan.gan.training_step import Batch, Critics
-from p2pgan.gan.zero_centred import is_piecewise_linear
+from p2pgan.gan.training_step import Batch, Critics, is_piecewise_linear
 from tests.gan.pairs import narrowed
 
 GAMMA = 0.7

@@ -16,8 +16,7 @@ from torch.overrides import TorchFunctionMode
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.modules.adapters import DiscriminatorForm, GeneratorForm, Sigmoids, heads
-from p2pgan.gan.modules.chain import chain_of
-from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
+from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits, chain_of
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.state import copied, seeded, tensors_of, values_of
 from p2pgan.text.wording import names_text
