@@ -40,7 +40,7 @@ def p2pgan(*arguments: str, cwd: Path | None = None) -> subprocess.CompletedProc
     )
 
 
-def test_help_lists_daily_commands_first() -> None:
+def test_help_lists_daily_commands_first():
     result = CliRunner().invoke(app, ["--help"])
     assert result.exit_code == 0
     assert re.findall(r"(?m)^(\w[\w ]+):$", result.stdout)[1:3] == ["Train", "Results"]
@@ -51,12 +51,12 @@ def test_help_lists_daily_commands_first() -> None:
     assert Path(result.stdout.partition("The manual: ")[2].strip(), "reference").is_dir()
 
 
-def test_help_leads_with_the_three_uses() -> None:
+def test_help_leads_with_the_three_uses():
     lead = CliRunner().invoke(app, ["--help"]).stdout.partition("Options:")[0]
     assert re.findall(r"\d\. (\w+)", lead) == ["Run", "Simulate", "Inspect"]
 
 
-def test_a_commands_own_options_come_first_and_the_shared_ones_in_sections() -> None:
+def test_a_commands_own_options_come_first_and_the_shared_ones_in_sections():
     text = CliRunner().invoke(app, ["node", "start", "--help"]).stdout
     assert re.findall(r"(?m)^  (--[a-z]+)", text)[:3] == ["--overlay", "--data", "--id"]
     sections = re.findall(r"(?m)^(\w[\w ]+):$", text)
@@ -65,12 +65,12 @@ def test_a_commands_own_options_come_first_and_the_shared_ones_in_sections() -> 
     assert "feedback" not in text
 
 
-def test_config_lists_every_setting_with_its_meaning() -> None:
+def test_config_lists_every_setting_with_its_meaning():
     text = " ".join(CliRunner().invoke(app, ["config", "--meanings"]).stdout.split())
     assert all(one.key in text and one.meaning in text for one in settings())
 
 
-def test_personalize_is_another_name_of_personalise() -> None:
+def test_personalize_is_another_name_of_personalise():
     old, new = (CliRunner().invoke(app, [name, "-h"]) for name in ("personalise", "personalize"))
     assert new.exit_code == 0
     assert new.output.splitlines()[1:] == old.output.splitlines()[1:]
@@ -92,18 +92,18 @@ def in_this_process(tmp_path, monkeypatch, capsys):
 
 @pytest.mark.always
 @pytest.mark.parametrize("value", ["--nodes=three", "--nodes=0", "--device=tpu", "--set=seed=x"])
-def test_every_bad_value_is_one_line_and_status_1(in_this_process, value) -> None:
+def test_every_bad_value_is_one_line_and_status_1(in_this_process, value):
     done = in_this_process("simulate", value)
     assert (done.returncode, done.stdout) == (1, "")
     assert re.fullmatch("p2pgan: expected .*, got .* - at --.*\n", done.stderr)
 
 
-def test_version() -> None:
+def test_version():
     result = CliRunner().invoke(app, ["--version"])
     assert (result.exit_code, result.stdout) == (0, f"p2pgan {__version__}\n")
 
 
-def test_the_contracted_commands_are_there() -> None:
+def test_the_contracted_commands_are_there():
     assert {
         ("simulate",),
         ("up",),
@@ -120,7 +120,7 @@ def test_the_contracted_commands_are_there() -> None:
 
 
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
-def test_every_command_explains_itself_with_an_example(words: tuple[str, ...]) -> None:
+def test_every_command_explains_itself_with_an_example(words):
     result = CliRunner().invoke(app, [*words, "-h"])
     assert result.exit_code == 0, result.output
     assert f"Example: p2pgan {' '.join(words)}" in " ".join(result.stdout.split())
@@ -129,13 +129,13 @@ def test_every_command_explains_itself_with_an_example(words: tuple[str, ...]) -
 
 
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
-def test_every_option_explains_itself(words: tuple[str, ...]) -> None:
+def test_every_option_explains_itself(words):
     for parameter in COMMANDS[words].params:
         assert getattr(parameter, "help", None), parameter.name
 
 
 @pytest.mark.slow
-def test_help_and_lists_import_nothing_slow(tmp_path: Path) -> None:
+def test_help_and_lists_import_nothing_slow(tmp_path):
     code = (
         "import sys\n"
         "from p2pgan.cli.app import app\n"
@@ -151,7 +151,7 @@ def test_help_and_lists_import_nothing_slow(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_run_ends_with_status_0_and_json_is_one_document(tmp_path: Path) -> None:
+def test_a_run_ends_with_status_0_and_json_is_one_document(tmp_path):
     done = p2pgan("simulate", *TINY, "--json", "--out", "run", cwd=tmp_path)
     assert done.returncode == 0
     where, *progress = done.stderr.splitlines()
@@ -161,7 +161,7 @@ def test_a_run_ends_with_status_0_and_json_is_one_document(tmp_path: Path) -> No
     assert document == json.loads((tmp_path / "run/summary.json").read_text())
 
 
-def test_a_failure_is_one_line_and_status_1(tmp_path: Path, in_this_process) -> None:
+def test_a_failure_is_one_line_and_status_1(tmp_path, in_this_process):
     done = in_this_process("simulate", "--algorithm", "gosip", "--out", "run")
     assert (done.returncode, done.stdout) == (1, "")
     assert done.stderr.startswith("p2pgan: expected an algorithm (")
@@ -173,9 +173,7 @@ def test_a_failure_is_one_line_and_status_1(tmp_path: Path, in_this_process) -> 
 @pytest.mark.parametrize(
     "arguments", [("simulate", "--nodess", "3"), ("overlay", "show"), ("simulat",)]
 )
-def test_wrong_usage_is_status_2(
-    tmp_path: Path, in_this_process, arguments: tuple[str, ...]
-) -> None:
+def test_wrong_usage_is_status_2(tmp_path, in_this_process, arguments):
     done = in_this_process(*arguments)
     assert (done.returncode, done.stdout) == (2, "")
     assert "Usage: p2pgan" in done.stderr
@@ -183,7 +181,7 @@ def test_wrong_usage_is_status_2(
 
 
 @pytest.mark.slow
-def test_an_interrupt_saves_and_is_status_130(tmp_path: Path) -> None:
+def test_an_interrupt_saves_and_is_status_130(tmp_path):
     """A real SIGINT, sent once the log shows that training goes on."""
     endless = ["--iterations", "10000000", "--exchange-every", "5"]
     process = subprocess.Popen(
@@ -221,7 +219,7 @@ def test_an_interrupt_saves_and_is_status_130(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
-def test_no_room_for_the_output_is_one_line() -> None:
+def test_no_room_for_the_output_is_one_line():
     with open("/dev/full", "w") as full:
         result = subprocess.run(
             [sys.executable, "-m", "p2pgan", "overlay", "new", "ring"],

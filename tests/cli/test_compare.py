@@ -2,7 +2,6 @@
 
 import json
 import re
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -28,19 +27,19 @@ OWN |= {"--cluster", "--jobs", "--sbatch", "--data", "--minutes", "--clock"}
 
 
 @pytest.fixture
-def app() -> typer.Typer:
+def app():
     app = typer.Typer()
     app.command()(compare)
     return app
 
 
 @pytest.fixture(autouse=True)
-def in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def in_an_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
 @pytest.fixture(autouse=True)
-def without_figures(monkeypatch: pytest.MonkeyPatch) -> None:
+def without_figures(monkeypatch):
     """`tests/comparison` draws them."""
     monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *drawn: [])
     monkeypatch.setattr("p2pgan.comparison.results.publish", lambda figure, path: None)
@@ -73,7 +72,7 @@ def grid(
     return grid_of(base, sources.given(), usual, (algorithms, nodes, seeds, vary))
 
 
-def test_its_own_options_are_these(app: typer.Typer) -> None:
+def test_its_own_options_are_these(app):
     parameters = typer.main.get_command(app).params
     names = {n for p in parameters for n in (*p.opts, *p.secondary_opts) if n.startswith("--")}
     shared = {f"--{key.replace('_', '-')}" for key in RUN_OPTIONS} | {"--config", "--set", "--from"}
@@ -82,7 +81,7 @@ def test_its_own_options_are_these(app: typer.Typer) -> None:
 
 
 @pytest.mark.slow
-def test_tables_are_written_and_the_first_is_shown(app: typer.Typer, tmp_path: Path) -> None:
+def test_tables_are_written_and_the_first_is_shown(app, tmp_path):
     result = run(app, *TINY, *GRID)
     assert result.exit_code == 0
     assert "| gossip |  |" in result.stdout
@@ -94,7 +93,7 @@ def test_tables_are_written_and_the_first_is_shown(app: typer.Typer, tmp_path: P
 
 
 @pytest.mark.slow
-def test_again_nothing_is_trained_and_json_is_the_table(app: typer.Typer, tmp_path: Path) -> None:
+def test_again_nothing_is_trained_and_json_is_the_table(app, tmp_path):
     run(app, *SMALL)
     result = run(app, *SMALL, "--json")
     assert "0 runs to train; 2 runs already there" in result.stderr
@@ -103,9 +102,7 @@ def test_again_nothing_is_trained_and_json_is_the_table(app: typer.Typer, tmp_pa
 
 
 @pytest.mark.slow
-def test_drawing_only_needs_no_settings_and_trains_nothing(
-    app: typer.Typer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_drawing_only_needs_no_settings_and_trains_nothing(app, tmp_path, monkeypatch):
     run(app, *SMALL)
     table = (tmp_path / "here/table.md").read_text()
     (tmp_path / "here/table.md").unlink()
@@ -115,7 +112,7 @@ def test_drawing_only_needs_no_settings_and_trains_nothing(
     assert (tmp_path / "here/table.md").read_text() == table
 
 
-def test_drawing_only_where_nothing_is(app: typer.Typer, tmp_path: Path) -> None:
+def test_drawing_only_where_nothing_is(app, tmp_path):
     assert "no such folder" in complaint(app, "--out", "here", "--draw-only")
     assert list(tmp_path.iterdir()) == []
 
@@ -128,12 +125,12 @@ def test_drawing_only_where_nothing_is(app: typer.Typer, tmp_path: Path) -> None
         (["--config", "mine.toml", "--exchange-every", "2"], "--exchange-every, --config)"),
     ],
 )
-def test_drawing_only_refuses_settings(app: typer.Typer, arguments: list[str], told: str) -> None:
+def test_drawing_only_refuses_settings(app, arguments, told):
     assert told in complaint(app, "--out", "here", "--draw-only", *arguments)
 
 
 @pytest.mark.slow
-def test_axes_alone_extend_what_is_there(app: typer.Typer, tmp_path: Path) -> None:
+def test_axes_alone_extend_what_is_there(app, tmp_path):
     run(app, *SMALL, "--seed", "3", "--vary", "exchange.fanout=1")
     result = run(app, "--out", "here", "--seeds", "2", "--device", "cpu")
     assert "2 runs to train; 2 runs already there" in result.stderr
@@ -144,9 +141,7 @@ def test_axes_alone_extend_what_is_there(app: typer.Typer, tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-def test_a_setting_beside_the_axes_is_of_another_comparison(
-    app: typer.Typer, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_setting_beside_the_axes_is_of_another_comparison(app, monkeypatch):
     run(app, *SMALL)
     told = complaint(app, "--out", "here", "--seeds", "2", "-i", "8")
     assert "cannot change `iterations` from `4` to `8` in an" in told
@@ -158,14 +153,14 @@ def test_a_setting_beside_the_axes_is_of_another_comparison(
 
 
 @pytest.mark.slow
-def test_one_node_that_has_no_run_is_told(app: typer.Typer) -> None:
+def test_one_node_that_has_no_run_is_told(app):
     result = run(app, *TINY, *FEW, "--algorithms", "gossip", "--nodes", "1,2", "--out", "here")
     assert "nothing is run with 1 node" in result.stderr
     assert "nothing is run" not in run(app, *SMALL).stderr
 
 
 @pytest.mark.slow
-def test_runs_of_other_code_are_told(app: typer.Typer, tmp_path: Path) -> None:
+def test_runs_of_other_code_are_told(app, tmp_path):
     run(app, *SMALL)
     path = tmp_path / "here/runs/gossip-n2-s0/run.toml"
     path.write_text(re.sub('(?m)^torch = ".*"', 'torch = "older"', path.read_text()))
@@ -175,7 +170,7 @@ def test_runs_of_other_code_are_told(app: typer.Typer, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_damaged_run_is_told_and_the_table_is_shown(app: typer.Typer, tmp_path: Path) -> None:
+def test_a_damaged_run_is_told_and_the_table_is_shown(app, tmp_path):
     run(app, *SMALL)
     (tmp_path / "here/runs/gossip-n2-s0/events.jsonl").unlink()
     for arguments in (SMALL, ["--out", "here", "--draw-only"]):
@@ -185,9 +180,7 @@ def test_a_damaged_run_is_told_and_the_table_is_shown(app: typer.Typer, tmp_path
 
 
 @pytest.mark.slow
-def test_an_interrupt_leaves_tables_and_is_status_130(
-    app: typer.Typer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_interrupt_leaves_tables_and_is_status_130(app, tmp_path, monkeypatch):
     def interrupted(lockstep: Lockstep) -> None:
         raise KeyboardInterrupt
 
@@ -202,7 +195,7 @@ def test_an_interrupt_leaves_tables_and_is_status_130(
     assert "centralised-n1-s0 is not finished" in again.stderr
 
 
-def test_what_is_not_said_is_usual() -> None:
+def test_what_is_not_said_is_usual():
     assert grid() == Grid(
         algorithms=("standalone", "fl-gan", "gossip", "gossip-ind", "centralised"),
         nodes=(10,),
@@ -211,12 +204,12 @@ def test_what_is_not_said_is_usual() -> None:
     assert grid(overlay="small-world-50").nodes == (50,)
 
 
-def test_lists_are_read() -> None:
+def test_lists_are_read():
     found = grid(algorithms="gossip, fl-gan", nodes="2,10", seeds=3, seed=5)
     assert found == Grid(algorithms=("gossip", "fl-gan"), nodes=(2, 10), seeds=(5, 6, 7))
 
 
-def test_a_recipe_gives_what_nobody_says() -> None:
+def test_a_recipe_gives_what_nobody_says():
     usual = recipe("chapter4").grid
     assert grid(of=recipe("chapter4")) == usual
     assert grid(of=recipe("chapter4"), seeds=1).seeds == (0,)
@@ -224,7 +217,7 @@ def test_a_recipe_gives_what_nobody_says() -> None:
     assert grid(of=recipe("chapter4"), nodes="2").nodes == (2,)
 
 
-def test_a_setting_for_a_single_run_is_an_axis_of_one_value() -> None:
+def test_a_setting_for_a_single_run_is_an_axis_of_one_value():
     """As the environment or a file may give it."""
     found = grid(of=recipe("chapter4"), algorithm="gossip", nodes="3")
     assert (found.algorithms, found.nodes) == (("gossip",), (3,))
@@ -240,11 +233,11 @@ def test_a_setting_for_a_single_run_is_an_axis_of_one_value() -> None:
         ("train.conditional=true,false", "train.conditional", (True, False)),
     ],
 )
-def test_values_of_a_key(text: str, key: str, values: tuple[Any, ...]) -> None:
+def test_values_of_a_key(text, key, values):
     assert grid(text).vary == {key: values}
 
 
-def test_what_is_said_of_a_key_replaces_a_recipes_axis(tmp_path: Path) -> None:
+def test_what_is_said_of_a_key_replaces_a_recipes_axis(tmp_path):
     path = tmp_path / "mine.toml"
     path.write_text('[recipe]\nabout = "."\n[recipe.grid.vary]\n"train.loss" = ["hinge", "lsgan"]')
     mine = Recipe(path)
@@ -277,13 +270,7 @@ def test_what_is_said_of_a_key_replaces_a_recipes_axis(tmp_path: Path) -> None:
         (["--dataset", "mnist"], "p2pgan data download mnist"),
     ],
 )
-def test_wrong_input_is_one_line_and_writes_nothing(
-    app: typer.Typer,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    arguments: list[str],
-    told: str,
-) -> None:
+def test_wrong_input_is_one_line_and_writes_nothing(app, tmp_path, monkeypatch, arguments, told):
     monkeypatch.setenv("P2PGAN_DATA_DIR", str(tmp_path / "no-data"))
     line = complaint(app, *TINY, "--out", "here", *arguments)
     assert told in line
@@ -291,7 +278,7 @@ def test_wrong_input_is_one_line_and_writes_nothing(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_several_processes_are_refused(app: typer.Typer, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_several_processes_are_refused(app, monkeypatch):
     several = {
         "RANK": "0",
         "WORLD_SIZE": "2",
@@ -305,6 +292,6 @@ def test_several_processes_are_refused(app: typer.Typer, monkeypatch: pytest.Mon
     assert "`torchrun` - at compare" in complaint(app, *SMALL)
 
 
-def test_a_wrong_list_is_told_with_its_option() -> None:
+def test_a_wrong_list_is_told_with_its_option():
     with pytest.raises(ConfigError, match="at --vary overlay"):
         grid("overlay=ring;;star")

@@ -21,7 +21,7 @@ def make_run(path: Path) -> Path:
 
 
 @pytest.mark.slow
-def test_it_prints_where_it_is_answers_and_ends_with_ctrl_c(tmp_path: Path) -> None:
+def test_it_prints_where_it_is_answers_and_ends_with_ctrl_c(tmp_path):
     run = make_run(tmp_path / "demo")
     command = [sys.executable, "-m", "p2pgan", "dashboard", str(run)]
     with subprocess.Popen(
@@ -50,14 +50,14 @@ def test_it_prints_where_it_is_answers_and_ends_with_ctrl_c(tmp_path: Path) -> N
             process.kill()
 
 
-def test_a_missing_package_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_package_is_named(tmp_path, monkeypatch):
     monkeypatch.setattr("p2pgan.cli.dashboard.find_spec", lambda name: None)
     with pytest.raises(ConfigError, match="starlette") as refused:
         dashboard([make_run(tmp_path / "demo")])
     assert "p2pgan[ui]" in refused.value.hint
 
 
-def test_without_anything_it_shows_the_folder_of_runs(tmp_path, monkeypatch) -> None:
+def test_without_anything_it_shows_the_folder_of_runs(tmp_path, monkeypatch):
     served = []
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("p2pgan.dashboard.server.serve", lambda *given: served.append(given))
@@ -67,13 +67,13 @@ def test_without_anything_it_shows_the_folder_of_runs(tmp_path, monkeypatch) -> 
     assert served[0][-1].token != served[1][-1].token, "the folder may hold other runs by now"
 
 
-def test_a_path_is_given_once() -> None:
+def test_a_path_is_given_once():
     with pytest.raises(ConfigError, match="`--url` and `--prefix`"):
         dashboard(url="http://localhost/a", prefix="/b")
 
 
 @pytest.mark.parametrize("owners", [(), ("watcher", "other")])
-def test_a_reader_has_one_key_pair(tmp_path: Path, owners: tuple[str, ...]) -> None:
+def test_a_reader_has_one_key_pair(tmp_path, owners):
     for owner in owners:
         create(tmp_path, owner)
     with pytest.raises(ConfigError, match="one key pair") as refused:
@@ -81,7 +81,7 @@ def test_a_reader_has_one_key_pair(tmp_path: Path, owners: tuple[str, ...]) -> N
     assert "p2pgan keys new watcher" in refused.value.hint
 
 
-def test_members_without_keys_are_asked_without(tmp_path: Path) -> None:
+def test_members_without_keys_are_asked_without(tmp_path):
     assert mirror_of(["tcp://127.0.0.1:1"], None) is not None
     create(tmp_path, "watcher")
     assert mirror_of(["tcp://127.0.0.1:1"], tmp_path) is not None

@@ -16,7 +16,7 @@ from tests.sites import write_sites
 
 
 @pytest.fixture(autouse=True)
-def empty_data_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def empty_data_dir(tmp_path, monkeypatch):
     folder = tmp_path / "data"
     monkeypatch.setenv("P2PGAN_DATA_DIR", str(folder))
     return folder
@@ -30,7 +30,7 @@ def run(*arguments: str) -> str:
     return result.stdout
 
 
-def test_the_list_shows_every_data_set_and_where_it_looks(empty_data_dir: Path) -> None:
+def test_the_list_shows_every_data_set_and_where_it_looks(empty_data_dir):
     lines = run("list").splitlines()
     assert lines[0] == f"data directory: {empty_data_dir}"
     assert [line.split()[:2] for line in lines[1:]] == [
@@ -42,7 +42,7 @@ def test_the_list_shows_every_data_set_and_where_it_looks(empty_data_dir: Path) 
     assert "`p2pgan data download mnist`" in lines[2]
 
 
-def test_the_list_shows_damage(empty_data_dir: Path) -> None:
+def test_the_list_shows_damage(empty_data_dir):
     folder = empty_data_dir / "cifar-10-batches-bin"
     folder.mkdir(parents=True)
     (folder / "data_batch_1.bin.gz").write_bytes(b"no gzip")
@@ -54,13 +54,13 @@ def test_the_list_shows_damage(empty_data_dir: Path) -> None:
     assert "intact gzip file" in cifar10["note"]
 
 
-def test_nothing_is_downloaded_for_the_embedded_digits() -> None:
+def test_nothing_is_downloaded_for_the_embedded_digits():
     assert run("download", "digits") == (
         "`digits` comes with the installation: nothing to download\n"
     )
 
 
-def test_downloaded_files_are_printed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_downloaded_files_are_printed(monkeypatch, tmp_path):
     def fake(name: str, folder: Path) -> list[Path]:
         return [folder / name / "file.gz"]
 
@@ -68,12 +68,12 @@ def test_downloaded_files_are_printed(monkeypatch: pytest.MonkeyPatch, tmp_path:
     assert run("download", "mnist") == f"{tmp_path / 'data' / 'mnist' / 'file.gz'}\n"
 
 
-def test_an_unknown_data_set_gets_the_nearest_match() -> None:
+def test_an_unknown_data_set_gets_the_nearest_match():
     with pytest.raises(DataError, match="did you mean `mnist`"):
         run("download", "mnsit")
 
 
-def test_a_partition_is_the_one_that_a_run_would_use() -> None:
+def test_a_partition_is_the_one_that_a_run_would_use():
     """Same seed, same stream."""
     document = json.loads(
         run("partition", "--partition", "dirichlet:0.5", "--nodes", "4", "--seed", "3", "--json")
@@ -87,7 +87,7 @@ def test_a_partition_is_the_one_that_a_run_would_use() -> None:
     assert (document["dataset"], document["partition"]) == ("digits", "dirichlet:0.5")
 
 
-def test_the_table_has_a_line_per_node() -> None:
+def test_the_table_has_a_line_per_node():
     lines = run("partition", "--partition", "by-class", "--nodes", "10").splitlines()
     assert lines[0].split() == ["node", "images", *map(str, range(10))]
     rows = [[int(cell) for cell in line.split()] for line in lines[1:]]
@@ -97,14 +97,14 @@ def test_the_table_has_a_line_per_node() -> None:
 
 
 @pytest.mark.slow
-def test_a_picture_is_drawn_on_request(tmp_path: Path) -> None:
+def test_a_picture_is_drawn_on_request(tmp_path):
     out = tmp_path / "shards.png"
     assert run("partition", "--nodes", "3", "--out", str(out)).endswith(f"picture: {out}\n")
     assert out.read_bytes().startswith(b"\x89PNG")
 
 
 @pytest.mark.slow
-def test_a_picture_that_is_there_is_kept_unless_forced(tmp_path: Path) -> None:
+def test_a_picture_that_is_there_is_kept_unless_forced(tmp_path):
     out = tmp_path / "shards.png"
     out.write_text("mine")
     with pytest.raises(DataError, match="`--force` to replace it"):
@@ -114,25 +114,25 @@ def test_a_picture_that_is_there_is_kept_unless_forced(tmp_path: Path) -> None:
     assert out.read_bytes().startswith(b"\x89PNG")
 
 
-def test_shards_smaller_than_a_batch_are_an_error() -> None:
+def test_shards_smaller_than_a_batch_are_an_error():
     run("partition", "--nodes", "100", "--batch-size", "16")
     with pytest.raises(DataError, match=r"16 images.* 17 - at node"):
         run("partition", "--nodes", "100", "--batch-size", "17")
 
 
-def test_a_missing_data_set_names_the_download(empty_data_dir: Path) -> None:
+def test_a_missing_data_set_names_the_download(empty_data_dir):
     with pytest.raises(DataError) as caught:
         run("partition", "--dataset", "mnist")
     assert str(empty_data_dir / "mnist") in str(caught.value)
     assert "p2pgan data download mnist" in str(caught.value)
 
 
-def test_wrong_usage_exits_with_2() -> None:
+def test_wrong_usage_exits_with_2():
     assert CliRunner().invoke(app, ["partition", "--nodes", "0"]).exception.at == "--nodes"
     assert CliRunner().invoke(app, ["download"]).exit_code == 2
 
 
-def test_shards_of_sites_are_all_that_they_have(tmp_path: Path) -> None:
+def test_shards_of_sites_are_all_that_they_have(tmp_path):
     sites = write_sites(tmp_path, {"north": (0, 1), "south": (7,)}, count=20)
     result = CliRunner().invoke(app, ["partition", "--dataset", f"sites:{sites}", "--json"])
     nodes = {node["node"]: node["counts"] for node in json.loads(result.stdout)["nodes"]}
@@ -141,7 +141,7 @@ def test_shards_of_sites_are_all_that_they_have(tmp_path: Path) -> None:
     assert "north: " in result.stderr
 
 
-def test_the_example_sites_have_every_class_and_share_no_image(tmp_path: Path) -> None:
+def test_the_example_sites_have_every_class_and_share_no_image(tmp_path):
     run("example", "--out", str(tmp_path / "new"))
     files = [*(tmp_path / "new").glob("*/*/*.png")]
     assert len({file.name for file in files}) == len(files) == 1500
@@ -150,7 +150,7 @@ def test_the_example_sites_have_every_class_and_share_no_image(tmp_path: Path) -
     assert all(str(labels[int(file.stem)]) == file.parent.name for file in files)
 
 
-def test_no_example_site_is_made_if_a_folder_is_in_the_way(tmp_path: Path) -> None:
+def test_no_example_site_is_made_if_a_folder_is_in_the_way(tmp_path):
     (tmp_path / "east").mkdir()
     with pytest.raises(DataError, match="already exists"):
         run("example", "--out", str(tmp_path))

@@ -20,7 +20,7 @@ from tests.cli.overlays import overlay_file
 
 
 @pytest.fixture(autouse=True)
-def no_data_to_verify(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def no_data_to_verify(tmp_path, monkeypatch):
     monkeypatch.setenv("P2PGAN_DATA_DIR", str(tmp_path / "data"))
 
 
@@ -28,14 +28,14 @@ def run_doctor(tmp_path: Path, *words: str) -> Any:
     return CliRunner().invoke(app, ["doctor", "--out", str(tmp_path), *words])
 
 
-def test_a_machine_that_is_fit(tmp_path: Path) -> None:
+def test_a_machine_that_is_fit(tmp_path):
     result = run_doctor(tmp_path)
     assert result.exit_code == 0, result.output
     assert "libzmq" in result.stdout
     assert "failed" not in result.stdout
 
 
-def test_ports_of_a_node_and_its_neighbor(tmp_path: Path) -> None:
+def test_ports_of_a_node_and_its_neighbor(tmp_path):
     """A neighbor that is not there may not have started yet; a port that is taken is a failure."""
     there, own = (Transport("tcp://127.0.0.1:*", {}) for _ in range(2))
     address = own.address
@@ -62,20 +62,20 @@ def findings(result: Any) -> dict[str, dict[str, str]]:
     return {one["check"]: one for one in json.loads(result.stdout)["findings"]}
 
 
-def test_who_listens_needs_a_place(tmp_path: Path) -> None:
+def test_who_listens_needs_a_place(tmp_path):
     result = run_doctor(tmp_path, "--listen", "3")
     assert isinstance(result.exception, P2PGanError)
     assert "`--overlay FILE` and `--id NODE`" in str(result.exception)
 
 
 @pytest.mark.parametrize("words", [("--id", "A"), ("--overlay", str(files.ready()["torus-36"]))])
-def test_a_place_is_an_overlay_and_an_id(tmp_path: Path, words: tuple[str, ...]) -> None:
+def test_a_place_is_an_overlay_and_an_id(tmp_path, words):
     result = run_doctor(tmp_path, *words)
     assert isinstance(result.exception, P2PGanError)
     assert "together" in str(result.exception)
 
 
-def test_a_key_that_was_copied_under_a_second_name(tmp_path: Path) -> None:
+def test_a_key_that_was_copied_under_a_second_name(tmp_path):
     """It is there, and yet lets nobody in: without the reason one would look for a missing file."""
     keys = tmp_path / "keys"
     for node in ("A", "B"):

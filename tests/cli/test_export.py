@@ -28,7 +28,7 @@ PLAIN = RunConfig(model="mlp-digits", dataset="own")
 
 
 @pytest.fixture(autouse=True)
-def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def here(tmp_path, monkeypatch):
     """Paths are relative, as they are typed."""
     monkeypatch.chdir(tmp_path)
 
@@ -65,7 +65,7 @@ def shapes_by(*pasted: str) -> list[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("ending", KINDS)
-def test_stdout_is_three_lines_that_work(ending: str) -> None:
+def test_stdout_is_three_lines_that_work(ending):
     """Whatever other nodes have named their classes."""
     names = ("'''\nimport os #", 'b"', "c\\")
     one_node(msgspec.structs.replace(CLASSES, classes=names))
@@ -84,7 +84,7 @@ def test_stdout_is_three_lines_that_work(ending: str) -> None:
     assert shapes_by(*pasted) == ["16 1 28 28"] * len(pasted)
 
 
-def test_the_running_mean_is_taken_if_there_is_one() -> None:
+def test_the_running_mean_is_taken_if_there_is_one():
     mean = initial(PLAIN, seed=1)
     save_run(Path("run"), PLAIN, {"0": {"G": initial(PLAIN)}}, ema=mean)
     done("run", "--out", "g.safetensors")
@@ -93,7 +93,7 @@ def test_the_running_mean_is_taken_if_there_is_one() -> None:
     assert torch.equal(load_file("g.safetensors")["0.weight"].T.flatten(), mean[: 32 * 128])
 
 
-def test_a_file_of_the_user_stays_even_if_forced() -> None:
+def test_a_file_of_the_user_stays_even_if_forced():
     one_node()
     Path("g.py").write_text("mine")
     assert "`g.py`" in complaint(ConfigError, "run", "--out", "g.safetensors", "--force")
@@ -102,12 +102,12 @@ def test_a_file_of_the_user_stays_even_if_forced() -> None:
 
 
 @pytest.mark.parametrize("name", ["g.pt", "g", "pt2"])
-def test_another_ending(name: str) -> None:
+def test_another_ending(name):
     one_node()
     assert "`.pt2`, `.onnx`, `.safetensors`" in complaint(ConfigError, "run", "--out", name)
 
 
-def test_nodes_without_a_generator() -> None:
+def test_nodes_without_a_generator():
     one_node(msgspec.structs.replace(PLAIN, nodes=2))
     ask = ("--out", "g.pt2", "--node")
     assert "`0`, `1`" in complaint(RecordError, "run", *ask, "7")
@@ -117,13 +117,13 @@ def test_nodes_without_a_generator() -> None:
     assert not Path("g.pt2").exists()
 
 
-def test_a_generator_that_has_diverged() -> None:
+def test_a_generator_that_has_diverged():
     save_run(Path("run"), PLAIN, {"0": {"G": initial(PLAIN) * torch.inf}})
     assert "diverged" in complaint(CheckpointError, "run", "--out", "g.pt2")
 
 
 @pytest.mark.slow
-def test_of_md_gan_the_coordinator_has_the_generator() -> None:
+def test_of_md_gan_the_coordinator_has_the_generator():
     config = RunConfig(algorithm="md-gan", model="mlp-digits", nodes=2)
     discriminator: dict[Net, Tensor] = {"D": initial(config, "D")}
     networks: Networks = {"0": discriminator, COORDINATOR: {"G": initial(config)}}
@@ -137,9 +137,7 @@ def test_of_md_gan_the_coordinator_has_the_generator() -> None:
 
 
 @pytest.mark.slow
-def test_a_generator_that_makes_training_images_again(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_generator_that_makes_training_images_again(tmp_path, monkeypatch):
     """A folder of its own images stands for those that it has learned by heart."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     one_node()

@@ -4,7 +4,6 @@ import os
 import signal
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -30,7 +29,7 @@ runpy.run_module("p2pgan", run_name="__main__", alter_sys=True)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("module", ["typer", "torch", "zmq", "p2pgan.daemon.process"])
-def test_an_interrupt_amid_imports_ends_a_node_quietly(tmp_path: Path, module: str) -> None:
+def test_an_interrupt_amid_imports_ends_a_node_quietly(tmp_path, module):
     path = overlay_file(tmp_path, {node: f"ipc://@absent-{os.getpid()}-{node}" for node in "AB"})
     words = ("node", "start", "--overlay", str(path), "--id", "A", "--out", str(tmp_path / "run"))
     done = subprocess.run(
@@ -43,7 +42,7 @@ def test_an_interrupt_amid_imports_ends_a_node_quietly(tmp_path: Path, module: s
     assert (done.returncode, done.stdout, done.stderr) == (EXIT_INTERRUPTED, "", "")
 
 
-def test_what_was_set_before_is_left_or_set_again() -> None:
+def test_what_was_set_before_is_left_or_set_again():
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
     with ended_by_interrupt():
         assert signal.getsignal(signal.SIGINT) is not signal.default_int_handler

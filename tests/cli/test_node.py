@@ -4,7 +4,7 @@ import json
 import os
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
@@ -52,7 +52,7 @@ def two(tmp_path):
 
 
 @pytest.fixture
-def terminal(tmp_path: Path) -> Iterator[Callable[..., Forked]]:
+def terminal(tmp_path):
     """Opens terminals with `node start` in them; closes what is left."""
     with ExitStack() as opened:
 
@@ -68,7 +68,7 @@ def p2pgan(*arguments: str) -> Any:
 
 
 @pytest.mark.slow
-def test_two_terminals_share_a_run(two: Path, terminal: Any, tmp_path: Path) -> None:
+def test_two_terminals_share_a_run(two, terminal, tmp_path):
     """With nothing but the overlay file they find each other; they can be asked and stopped."""
     common = ["--overlay", str(two), "--iterations", "100000000", "--out", "run"]
     a, b = (terminal("--id", name, *common) for name in "AB")
@@ -107,7 +107,7 @@ def test_two_terminals_share_a_run(two: Path, terminal: Any, tmp_path: Path) -> 
 
 
 @pytest.mark.slow
-def test_a_running_node_pauses_scores_and_goes_on(two: Path, terminal: Any, tmp_path: Path) -> None:
+def test_a_running_node_pauses_scores_and_goes_on(two, terminal, tmp_path):
     terminal("--id", "A", "--overlay", str(two), "--iterations", "100000000", "--out", "run",
              "--set", "daemon.wait_s=0", "--http", "0")  # fmt: skip
     out = tmp_path / "run"
@@ -151,9 +151,7 @@ main()
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", [signal.SIGINT, signal.SIGTERM])
-def test_amid_a_step_that_never_ends_only_who_insists_is_heard(
-    two: Path, terminal: Any, tmp_path: Path, first: signal.Signals
-) -> None:
+def test_amid_a_step_that_never_ends_only_who_insists_is_heard(two, terminal, tmp_path, first):
     """The step comes first; a second Ctrl-C waits for nothing, and has its own status."""
     words = ["--id", "A", "--overlay", str(two), "--out", "run",
              "--set", "daemon.wait_s=0", "--set", "daemon.stalled_s=0.2"]  # fmt: skip
@@ -173,7 +171,7 @@ def test_amid_a_step_that_never_ends_only_who_insists_is_heard(
 
 
 @pytest.mark.slow
-def test_a_taken_id_ends_the_second_process(two: Path, terminal: Any, tmp_path: Path) -> None:
+def test_a_taken_id_ends_the_second_process(two, terminal, tmp_path):
     """The second A listens elsewhere, so that nothing but B's word can stop it."""
     common = ["--overlay", str(two), "--iterations", "100000000"]
     for name in "AB":
@@ -195,14 +193,14 @@ def refused(*arguments: str) -> str:
     return str(result.exception)
 
 
-def test_an_unknown_id_names_the_nearest(two: Path, tmp_path: Path) -> None:
+def test_an_unknown_id_names_the_nearest(two, tmp_path):
     line = refused("--id", "a", "--overlay", str(two), "--out", str(tmp_path / "run"))
     assert "`A`" in line
     assert not (tmp_path / "run").exists()
 
 
 @pytest.mark.slow
-def test_where_others_can_call_it_a_node_wants_keys(two: Path, tmp_path: Path) -> None:
+def test_where_others_can_call_it_a_node_wants_keys(two, tmp_path):
     """Nothing listens there then; with keys, their owner is who the node is."""
     words = ("--overlay", str(two), "--out", str(tmp_path / "run"), "--address", "tcp://0.0.0.0:*")
     assert "`--insecure`" in refused("--id", "A", *words)
@@ -214,7 +212,7 @@ def test_where_others_can_call_it_a_node_wants_keys(two: Path, tmp_path: Path) -
 
 @pytest.mark.slow
 @pytest.mark.parametrize("missing", ["A", "B"])
-def test_a_missing_address_is_named(tmp_path: Path, missing: str) -> None:
+def test_a_missing_address_is_named(tmp_path, missing):
     addresses = {n: None if n == missing else "tcp://127.0.0.1:5999" for n in "AB"}
     path = overlay_file(tmp_path, addresses)
     line = refused("--id", "A", "--overlay", str(path), "--out", str(tmp_path / "run"))
@@ -222,7 +220,7 @@ def test_a_missing_address_is_named(tmp_path: Path, missing: str) -> None:
     assert not (tmp_path / "run").exists()
 
 
-def test_a_port_in_use_is_one_line(tmp_path: Path) -> None:
+def test_a_port_in_use_is_one_line(tmp_path):
     used = Transport("tcp://127.0.0.1:*", {})
     address = used.address
     path = overlay_file(tmp_path, {"A": address, "B": "tcp://127.0.0.1:5999"})
@@ -233,7 +231,7 @@ def test_a_port_in_use_is_one_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_settings_that_differ_are_refused(two: Path, tmp_path: Path) -> None:
+def test_settings_that_differ_are_refused(two, tmp_path):
     folder = tmp_path / "run"
     used = Transport("tcp://127.0.0.1:*", {})
     address = used.address
@@ -248,7 +246,7 @@ def test_settings_that_differ_are_refused(two: Path, tmp_path: Path) -> None:
 
 
 @pytest.fixture
-def run_of_dead_nodes(tmp_path: Path) -> Path:
+def run_of_dead_nodes(tmp_path):
     """A run of three: one ended, and two that are gone without a word."""
     directory = RunDirectory(tmp_path)
     directory.run_toml.write_text("")
@@ -271,9 +269,7 @@ def run_of_dead_nodes(tmp_path: Path) -> Path:
 @pytest.mark.parametrize(
     "question", ["status", "peers", "scores", "pause", "resume", "checkpoint", "stop"]
 )
-def test_a_node_that_is_gone_is_shown_as_such_at_once(
-    run_of_dead_nodes: Path, question: str
-) -> None:
+def test_a_node_that_is_gone_is_shown_as_such_at_once(run_of_dead_nodes, question):
     told = p2pgan(question, "--run", str(run_of_dead_nodes), "--json")
     assert told.exit_code == 1
     nodes = json.loads(told.stdout)["nodes"]
@@ -285,16 +281,14 @@ def test_a_node_that_is_gone_is_shown_as_such_at_once(
 
 
 @pytest.mark.parametrize("address", ["ipc://{folder}/none", "tcp://127.0.0.1:{port}", "foo"])
-def test_where_nobody_is_the_error_is_all(address: str, tmp_path: Path) -> None:
+def test_where_nobody_is_the_error_is_all(address, tmp_path):
     told = p2pgan("status", "--control", address.format(folder=tmp_path, port=free_port()))
     assert (told.exit_code, told.stdout) == (1, "")
     assert told.stderr.count("\n") == 1
     assert told.stderr.startswith("p2pgan: ")
 
 
-def test_scores_are_rounded_in_the_table_alone(
-    monkeypatch: pytest.MonkeyPatch, run_of_dead_nodes: Path
-) -> None:
+def test_scores_are_rounded_in_the_table_alone(monkeypatch, run_of_dead_nodes):
     scored = control.ScoresAnswer(node="B", round=3, iterations=60, fid=12.34567, ms=1.98765)
     monkeypatch.setattr(control, "request", lambda address, question: scored)
     words = ("scores", "--run", str(run_of_dead_nodes))
@@ -306,7 +300,7 @@ def test_scores_are_rounded_in_the_table_alone(
 
 
 @pytest.mark.slow
-def test_who_came_later_goes_on_by_joining(tmp_path: Path) -> None:
+def test_who_came_later_goes_on_by_joining(tmp_path):
     own = tmp_path / "run" / "nodes" / "newbie"
     own.mkdir(parents=True)
     words = ("start", "--id", "newbie", "--out", str(tmp_path / "run"), "--resume")
@@ -318,7 +312,7 @@ def test_who_came_later_goes_on_by_joining(tmp_path: Path) -> None:
     assert "`--join ADDRESS`" in told.exception.hint
 
 
-def test_a_newcomer_is_warned_of_settings_of_its_own() -> None:
+def test_a_newcomer_is_warned_of_settings_of_its_own():
     port = free_port()
     joins = ("start", "--join", f"tcp://127.0.0.1:{port}", "--address", "tcp://127.0.0.1:*")
     local = ("--dataset", "digits", "--device", "cpu", "--set", "daemon.wait_s=1")
@@ -328,9 +322,7 @@ def test_a_newcomer_is_warned_of_settings_of_its_own() -> None:
 
 
 @pytest.mark.parametrize("option", ["--address", "--advertise", "--join"])
-def test_an_address_that_is_none_is_refused_before_anything_is_made(
-    two: Path, tmp_path: Path, option: str
-) -> None:
+def test_an_address_that_is_none_is_refused_before_anything_is_made(two, tmp_path, option):
     out = tmp_path / "run"
     words = ("--id", "A", "--overlay", str(two), "--out", str(out))
     result = p2pgan("start", *words, option, "tcp://127.0.0.1:999999")
@@ -340,13 +332,13 @@ def test_an_address_that_is_none_is_refused_before_anything_is_made(
 
 
 @pytest.mark.parametrize("arguments", [[], ["--run", "x", "--control", "tcp://127.0.0.1:1"]])
-def test_one_of_run_and_control_is_needed(arguments: list[str]) -> None:
+def test_one_of_run_and_control_is_needed(arguments):
     result = p2pgan("stop", *arguments)
     assert isinstance(result.exception, P2PGanError)
     assert "--run" in str(result.exception)
 
 
-def test_a_folder_that_is_no_run_is_one_line(tmp_path: Path) -> None:
+def test_a_folder_that_is_no_run_is_one_line(tmp_path):
     result = p2pgan("status", "--run", str(tmp_path))
     assert isinstance(result.exception, P2PGanError)
 
@@ -377,7 +369,7 @@ def refused_role(tmp_path: Path, *arguments: str) -> P2PGanError:
         (("--role", "coordinator", "--algorithm", "gossip"), "--algorithm, --role"),
     ],
 )
-def test_a_role_fits_its_node(tmp_path: Path, arguments: tuple[str, ...], at: str) -> None:
+def test_a_role_fits_its_node(tmp_path, arguments, at):
     out = tmp_path / "run"
     error = refused_role(tmp_path, "--out", str(out), *arguments)
     assert error.at == at
@@ -385,13 +377,13 @@ def test_a_role_fits_its_node(tmp_path: Path, arguments: tuple[str, ...], at: st
 
 
 @pytest.mark.parametrize("node", ["coordinator", "0"])
-def test_who_never_ran_cannot_go_on(tmp_path: Path, node: str) -> None:
+def test_who_never_ran_cannot_go_on(tmp_path, node):
     out = tmp_path / "run"
     refused_role(tmp_path, "--id", node, "--resume", "--out", str(out))
     assert not out.exists()
 
 
-def test_faults_are_told_where_there_are_any(capsys: pytest.CaptureFixture[str]) -> None:
+def test_faults_are_told_where_there_are_any(capsys):
     _tell_faults("node `A`", {"dropped_reasons": {"late": 9, "norm": 2, "digest": 1}})
     _tell_faults("node `B`", {"dropped_reasons": {"late": 9}})
     _tell_faults("node `C`", {"error": "gone"})
@@ -407,7 +399,7 @@ def test_a_daemon_tells_that_its_score_is_a_loss(monkeypatch, run_of_dead_nodes)
     assert json.loads(p2pgan(*words, "--json").stdout)["nodes"][0]["loss"] == 0.001234
 
 
-def test_a_status_in_a_pipe_is_not_cut(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_status_in_a_pipe_is_not_cut(monkeypatch):
     counts = dict.fromkeys(("round", "iterations", "sent", "received", "dropped"), 123_456_789)
     answer = {"node": "coordinator", "phase": "collecting", **counts}
     answer |= dict.fromkeys(("alive", "suspects", "dead", "peers", "peers_ready"), 100)

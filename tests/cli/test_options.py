@@ -55,19 +55,19 @@ def complaint(*arguments: Any, **sources: Any) -> str:
 
 
 @pytest.fixture
-def toml(tmp_path: Path) -> Path:
+def toml(tmp_path):
     path = tmp_path / "my.toml"
     path.write_text('nodes = 3\noverlay = "ring"\n[train]\nloss = "lsgan"\nbeta1 = 0.1\n')
     return path
 
 
 @pytest.fixture
-def received() -> list[tuple[RunConfig, dict[str, Any]]]:
+def received():
     return []
 
 
 @pytest.fixture
-def app(received: list[tuple[RunConfig, dict[str, Any]]]) -> typer.Typer:
+def app(received):
     app = typer.Typer()
 
     @app.command()
@@ -84,7 +84,7 @@ def option_names(app: typer.Typer) -> set[str]:
     return {name for p in command.params for name in p.opts if name.startswith("--")}
 
 
-def test_the_shared_options_are_these(app: typer.Typer) -> None:
+def test_the_shared_options_are_these(app):
     assert (
         option_names(app)
         - {"--loud", "--place"}
@@ -96,23 +96,18 @@ def test_the_shared_options_are_these(app: typer.Typer) -> None:
     )
 
 
-def test_help_says_the_defaults_of_the_configuration() -> None:
+def test_help_says_the_defaults_of_the_configuration():
     config = RunConfig()
     for key in ("algorithm", "overlay", "dataset", "partition", "iterations", "seed", "device"):
         (option,) = RUN_OPTIONS[key].__metadata__
         assert option.help.endswith(f"[default: {getattr(config, key)}]"), key
 
 
-def test_every_shared_option_is_a_key_of_the_configuration() -> None:
+def test_every_shared_option_is_a_key_of_the_configuration():
     assert RUN_OPTIONS.keys() - {"labels"} <= set(RunConfig.__struct_fields__)
 
 
-def test_a_command_gets_one_configuration_and_its_own_arguments(
-    app: typer.Typer,
-    received: list[tuple[RunConfig, dict[str, Any]]],
-    toml: Path,
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_command_gets_one_configuration_and_its_own_arguments(app, received, toml, monkeypatch):
     monkeypatch.setenv("P2PGAN_TRAIN__BETA1", "0.2")
     monkeypatch.setenv("P2PGAN_SEED", "8")
     arguments = ["--config", str(toml), "-n", "4", "--seed", "9", "--set", "train.loss=hinge"]
@@ -124,7 +119,7 @@ def test_a_command_gets_one_configuration_and_its_own_arguments(
     assert own == {"place": "here", "loud": True}
 
 
-def test_without_anything_it_is_the_default() -> None:
+def test_without_anything_it_is_the_default():
     assert resolved() == RunConfig()
 
 
@@ -138,7 +133,7 @@ def test_without_anything_it_is_the_default() -> None:
         ("allow_disconnected", ("true", "false", "true", "false")),
     ],
 )
-def test_precedence(tmp_path: Path, key: str, texts: tuple[str, ...]) -> None:
+def test_precedence(tmp_path, key, texts):
     """Default, file, environment, option, `--set`: each beats those before it."""
     in_file, in_environment, in_option, in_set = (_read(text) for text in texts)
     path = tmp_path / "my.toml"
@@ -163,7 +158,7 @@ def _toml(value: Any) -> str:
     return f'"{value}"' if isinstance(value, str) else str(value).lower()
 
 
-def test_tables_are_joined_over_all_sources(toml: Path) -> None:
+def test_tables_are_joined_over_all_sources(toml):
     environment = {"P2PGAN_TRAIN__BETA2": "0.5", "P2PGAN_TRAIN__INIT": "glorot"}
     config = resolved("train.loss=hinge", file=toml, environment=environment)
     train = config.train
@@ -179,20 +174,20 @@ def test_tables_are_joined_over_all_sources(toml: Path) -> None:
         ("overlay=a=b.json", "a=b.json"),
     ],
 )
-def test_set_takes_bare_text_and_toml(assignment: str, overlay: str) -> None:
+def test_set_takes_bare_text_and_toml(assignment, overlay):
     assert resolved(assignment).overlay == overlay
 
 
-def test_of_two_assignments_the_later_wins() -> None:
+def test_of_two_assignments_the_later_wins():
     assert resolved("seed=1", "train.loss=hinge", "seed=2").seed == 2
 
 
 @pytest.mark.parametrize("assignment", ["nodes", "=3", "  =3", ""])
-def test_an_assignment_without_key_or_value(assignment: str) -> None:
+def test_an_assignment_without_key_or_value(assignment):
     assert complaint(assignment) == f"expected KEY=VALUE, got `{assignment}` - at --set"
 
 
-def test_complaints_name_their_source(tmp_path: Path) -> None:
+def test_complaints_name_their_source(tmp_path):
     path = tmp_path / "my.toml"
     path.write_text("[train]\nlosss = 1\n")
     assert f"`train.losss` - at {path}" in complaint(file=path)
@@ -207,12 +202,12 @@ def test_complaints_name_their_source(tmp_path: Path) -> None:
     assert "got `1.5` - at --set: train.beta1" in complaint("train.beta1=1.5")
 
 
-def test_a_wrong_value_is_found_even_where_another_source_wins(toml: Path) -> None:
+def test_a_wrong_value_is_found_even_where_another_source_wins(toml):
     toml.write_text("nodes = 0\n")
     assert f"{toml}: nodes" in complaint(file=toml, nodes=3)
 
 
-def test_a_later_period_replaces_the_other_kind(tmp_path: Path) -> None:
+def test_a_later_period_replaces_the_other_kind(tmp_path):
     path = tmp_path / "my.toml"
     path.write_text("exchange_epochs = 2.0\n")
     config = resolved(file=path, exchange_every=7)
@@ -223,7 +218,7 @@ def test_a_later_period_replaces_the_other_kind(tmp_path: Path) -> None:
     assert resolved(file=path, seed=1).exchange_epochs == 2.0
 
 
-def test_both_periods_in_one_source_are_refused() -> None:
+def test_both_periods_in_one_source_are_refused():
     both = {"P2PGAN_EXCHANGE_EVERY": "7", "P2PGAN_EXCHANGE_EPOCHS": "1"}
     assert "at environment: exchange_every, exchange_epochs" in complaint(environment=both)
     assert "at --exchange-every, --exchange-epochs" in complaint(
@@ -232,12 +227,12 @@ def test_both_periods_in_one_source_are_refused() -> None:
     assert "at --set" in complaint("exchange_every=7", "exchange_epochs=1")
 
 
-def test_the_rest_of_the_environment_is_left_alone() -> None:
+def test_the_rest_of_the_environment_is_left_alone():
     environment = {"PATH": "/bin", "P2PGAN_DATA_DIR": "/data", "p2pgan_seed": "3"}
     assert resolved(environment=environment) == RunConfig()
 
 
-def test_a_run_toml_can_be_given_back(tmp_path: Path) -> None:
+def test_a_run_toml_can_be_given_back(tmp_path):
     config = resolved("train.loss=hinge", "score.every=0", nodes=4, exchange_every=3)
     path = tmp_path / "run.toml"
     path.write_text(to_toml(config, run={"name": "old"}))

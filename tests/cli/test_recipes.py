@@ -13,7 +13,7 @@ from p2pgan.comparison.recipes import names
 from p2pgan.errors import ConfigError
 
 
-def test_the_list_has_every_recipe_and_its_size(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_list_has_every_recipe_and_its_size(capsys):
     print_recipes(as_json=False)
     lines = capsys.readouterr().out.splitlines()
     assert [line.partition(":")[0] for line in lines[::2]] == names()
@@ -23,7 +23,7 @@ def test_the_list_has_every_recipe_and_its_size(capsys: pytest.CaptureFixture[st
     )
 
 
-def test_json_is_one_document(capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_is_one_document(capsys):
     print_recipes(as_json=True)
     document = json.loads(capsys.readouterr().out)
     assert [about["name"] for about in document] == names()
@@ -33,7 +33,7 @@ def test_json_is_one_document(capsys: pytest.CaptureFixture[str]) -> None:
     assert by_name["attacks"]["simulated_nodes"] == 20
 
 
-def test_every_other_source_is_above_a_recipe() -> None:
+def test_every_other_source_is_above_a_recipe():
     layers = recipe_layers("chapter4")
     assert Sources({}).config(*layers).iterations == 20_000
     assert Sources({"iterations": 5}).config(*layers).iterations == 5
@@ -41,17 +41,17 @@ def test_every_other_source_is_above_a_recipe() -> None:
     assert (period.exchange_epochs, period.exchange_every) == (2.0, None)
 
 
-def test_without_a_name_there_is_none() -> None:
+def test_without_a_name_there_is_none():
     assert recipe_named(None) is None
     assert recipe_layers(None) == ()
 
 
-def test_an_unknown_one_is_told_the_nearest() -> None:
+def test_an_unknown_one_is_told_the_nearest():
     with pytest.raises(ConfigError, match="did you mean `quickstart`"):
         recipe_layers("quickstrat")
 
 
-def test_a_printed_recipe_works_as_a_file(tmp_path) -> None:
+def test_a_printed_recipe_works_as_a_file(tmp_path):
     def printed(*words):
         return CliRunner().invoke(app, ["recipes", *words]).stdout
 

@@ -27,20 +27,20 @@ from .saved_runs import CLASSES, initial, save_run
 
 
 @pytest.fixture(scope="module")
-def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def run(tmp_path_factory):
     config = RunConfig(nodes=2, iterations=40, device="cpu", score=ScoreConfig(samples=50))
     out = tmp_path_factory.mktemp("runs") / "tiny"
     return simulate(config, Path("nowhere"), out, lambda simulation: None).directory.path
 
 
 @pytest.fixture(scope="module")
-def classes(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def classes(tmp_path_factory):
     """A run whose one generator knows three classes."""
     path = tmp_path_factory.mktemp("runs") / "classes"
     return save_run(path, CLASSES, {"0": {"G": initial(CLASSES)}})
 
 
-def test_images_as_contracted(run: Path, tmp_path: Path) -> None:
+def test_images_as_contracted(run, tmp_path):
     out = tmp_path / "images.npy"
     text = output("sample", run, "--node", 1, "--count", 5, "--seed", 3, "--out", out)
     assert text == f"5 images of node 1: {out}\n"
@@ -49,7 +49,7 @@ def test_images_as_contracted(run: Path, tmp_path: Path) -> None:
     assert np.abs(images).max() <= 1
 
 
-def test_the_same_seed_gives_the_same_images(run: Path, tmp_path: Path) -> None:
+def test_the_same_seed_gives_the_same_images(run, tmp_path):
     paths = [tmp_path / f"{number}.npy" for number in range(3)]
     for path, seed in zip(paths, (3, 3, 4), strict=True):
         output("sample", run, "--node", 0, "--seed", seed, "--out", path)
@@ -58,13 +58,13 @@ def test_the_same_seed_gives_the_same_images(run: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_picture(run: Path, tmp_path: Path) -> None:
+def test_a_picture(run, tmp_path):
     out = tmp_path / "images.png"
     output("sample", run, "--node", 0, "--out", out)
     assert out.read_bytes().startswith(b"\x89PNG")
 
 
-def test_nothing_is_overwritten_unless_forced(run: Path, tmp_path: Path) -> None:
+def test_nothing_is_overwritten_unless_forced(run, tmp_path):
     out = tmp_path / "images.npy"
     out.write_text("mine")
     assert "`--force`" in complaint(ConfigError, "sample", run, "--node", 0, "--out", out)
@@ -74,14 +74,14 @@ def test_nothing_is_overwritten_unless_forced(run: Path, tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("name", ["images.jpg", "no-folder/images.npy"])
-def test_places_that_will_not_do(run: Path, tmp_path: Path, name: str) -> None:
+def test_places_that_will_not_do(run, tmp_path, name):
     assert name.split("/")[0] in complaint(
         ConfigError, "sample", run, "--node", 0, "--out", tmp_path / name
     )
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_disk_that_refuses(run: Path) -> None:
+def test_a_disk_that_refuses(run):
     """Neither half a file nor a traceback."""
     if not Path("/proc/self").is_dir():
         pytest.skip("no folder here that nobody can write to")
@@ -89,7 +89,7 @@ def test_a_disk_that_refuses(run: Path) -> None:
     assert "/proc/self/images.npy" in text
 
 
-def test_unknown_nodes_and_runs(run: Path, tmp_path: Path) -> None:
+def test_unknown_nodes_and_runs(run, tmp_path):
     out = tmp_path / "images.npy"
     assert "`7`" in complaint(RecordError, "sample", run, "--node", 7, "--out", out)
     assert "run.toml" in complaint(RecordError, "sample", tmp_path, "--node", 0, "--out", out)
@@ -98,14 +98,14 @@ def test_unknown_nodes_and_runs(run: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("arguments", [("--count", 0), ("--count", "x")])
-def test_wrong_counts_are_refused(run: Path, arguments: tuple[object, ...]) -> None:
+def test_wrong_counts_are_refused(run, arguments):
     assert (
         invoke("sample", run, "--node", 0, "--out", "x.npy", *arguments).exception.at == "--count"
     )
     assert invoke("score", run, "--samples", 1).exception.at == "--samples"
 
 
-def test_without_a_node_the_best_is_taken(run: Path, tmp_path: Path) -> None:
+def test_without_a_node_the_best_is_taken(run, tmp_path):
     nodes = {node.node: node.fid for node in summarise(RunDirectory(run)).nodes}
     best = min(nodes, key=lambda node: nodes[node] or 0)
     text = output("sample", run, "--count", 3, "--out", tmp_path / "best.npy")
@@ -120,7 +120,7 @@ def pixels_of(path: Path) -> np.ndarray:
         return np.asarray(image)
 
 
-def test_a_folder_of_images(run: Path, tmp_path: Path) -> None:
+def test_a_folder_of_images(run, tmp_path):
     """The same images as in a file, to the nearest level."""
     out = tmp_path / "new" / "images"
     output("sample", run, "--node", 1, "--count", 101, "--out", out)
@@ -134,7 +134,7 @@ def test_a_folder_of_images(run: Path, tmp_path: Path) -> None:
     assert [path.name for path in (tmp_path / "new").iterdir()] == ["images"]
 
 
-def test_a_folder_with_something_in_it(run: Path, tmp_path: Path) -> None:
+def test_a_folder_with_something_in_it(run, tmp_path):
     (tmp_path / "1.png").write_text("mine")
     (tmp_path / "notes.txt").write_text("mine")
     ask = ("sample", run, "--node", 0, "--count", 3, "--out", tmp_path)
@@ -142,12 +142,12 @@ def test_a_folder_with_something_in_it(run: Path, tmp_path: Path) -> None:
     assert [path.read_text() for path in tmp_path.iterdir()] == ["mine"] * 2
 
 
-def test_a_file_holds_no_more_than_before(run: Path, tmp_path: Path) -> None:
+def test_a_file_holds_no_more_than_before(run, tmp_path):
     many = ("sample", run, "--node", 0, "--count", 100_001)
     assert invoke(*many, "--out", tmp_path / "images.npy").exception.at == "--count"
 
 
-def test_classes_have_a_folder_each(classes: Path, tmp_path: Path) -> None:
+def test_classes_have_a_folder_each(classes, tmp_path):
     output("sample", classes, "--count", 8, "--out", tmp_path / "all")
     found = {path.relative_to(tmp_path / "all").as_posix() for path in tmp_path.rglob("*.png")}
     assert found == {f"{name}/{number}.png" for name in "abc" for number in range(3)} - {"c/2.png"}
@@ -158,7 +158,7 @@ def test_classes_have_a_folder_each(classes: Path, tmp_path: Path) -> None:
         assert (tmp_path / "b" / name).read_bytes() == (tmp_path / "all" / name).read_bytes()
 
 
-def test_a_class_that_is_none(run: Path, classes: Path, tmp_path: Path) -> None:
+def test_a_class_that_is_none(run, classes, tmp_path):
     out = tmp_path / "images"
     text = complaint(ConfigError, "sample", classes, "--class", "B", "--out", out)
     assert "`a`, `b`, `c`" in text
@@ -166,7 +166,7 @@ def test_a_class_that_is_none(run: Path, classes: Path, tmp_path: Path) -> None:
     assert not out.exists()
 
 
-def test_scores_are_a_row_per_node(run: Path) -> None:
+def test_scores_are_a_row_per_node(run):
     lines = output("score", run).splitlines()
     assert lines[0].split() == ["node", "FID", "MS"]
     assert [line.split()[0] for line in lines[1:5]] == ["0", "1", "mean", "std"]
@@ -174,7 +174,7 @@ def test_scores_are_a_row_per_node(run: Path) -> None:
     assert lines[-1] == "50 samples per generator, scored by `digits`"
 
 
-def test_scores_as_json_are_those_of_the_summary(run: Path) -> None:
+def test_scores_as_json_are_those_of_the_summary(run):
     document = json.loads(output("score", run, "--json"))
     summary = json.loads((run / "summary.json").read_text())
     assert document["run"] == "tiny"
@@ -185,7 +185,7 @@ def test_scores_as_json_are_those_of_the_summary(run: Path) -> None:
             assert document["scores"][name][key] == pytest.approx(expected, rel=1e-6)
 
 
-def test_a_run_from_a_machine_with_a_gpu_is_scored_anywhere(run: Path, tmp_path: Path) -> None:
+def test_a_run_from_a_machine_with_a_gpu_is_scored_anywhere(run, tmp_path):
     copied = shutil.copytree(run, tmp_path / "copied")
     settings = copied / "run.toml"
     device = 'device = "cuda"'
@@ -195,12 +195,12 @@ def test_a_run_from_a_machine_with_a_gpu_is_scored_anywhere(run: Path, tmp_path:
     assert output("score", copied) == output("score", run)
 
 
-def test_scores_of_more_samples(run: Path) -> None:
+def test_scores_of_more_samples(run):
     document = json.loads(output("score", run, "--samples", 80, "--json"))
     assert {row["samples"] for row in document["nodes"].values()} == {80}
 
 
-def test_the_quality_is_a_row_per_node_and_one_of_real_data(run: Path) -> None:
+def test_the_quality_is_a_row_per_node_and_one_of_real_data(run):
     lines = output("score", run, "--quality", "--samples", 40).splitlines()
     assert lines[0].split() == [
         *("node", "fid", "ms", "precision", "recall"),
@@ -213,7 +213,7 @@ def test_the_quality_is_a_row_per_node_and_one_of_real_data(run: Path) -> None:
     )
 
 
-def test_another_scorer_than_during_the_run(run: Path) -> None:
+def test_another_scorer_than_during_the_run(run):
     lines = output("score", run, "--scorer", "random").splitlines()
     assert lines[0].split() == ["node", "FID"], "it sorts images into no classes"
     assert lines[-1].endswith("scored by `random`")
@@ -221,7 +221,7 @@ def test_another_scorer_than_during_the_run(run: Path) -> None:
     assert "did you mean `digits`" in complaint(ConfigError, "score", run, "--scorer", "digit")
 
 
-def test_the_quality_as_json_is_that_of_the_library(run: Path) -> None:
+def test_the_quality_as_json_is_that_of_the_library(run):
     document = json.loads(output("score", run, "--quality", "--samples", 40, "--json"))
     measured, summary = Run.open(run).quality(Path("nowhere"), 40)
     assert document["run"] == "tiny"
@@ -233,7 +233,7 @@ def test_the_quality_as_json_is_that_of_the_library(run: Path) -> None:
         assert sum(document["nodes"][node]["histogram"]) == pytest.approx(1)
 
 
-def test_networks_that_are_not_those_of_run_toml(run: Path, tmp_path: Path) -> None:
+def test_networks_that_are_not_those_of_run_toml(run, tmp_path):
     copy = Path(shutil.copytree(run, tmp_path / "copy"))
     run_toml = copy / "run.toml"
     run_toml.write_text(run_toml.read_text().replace("mlp-digits", "mlp-mnist"))
@@ -244,7 +244,7 @@ def test_networks_that_are_not_those_of_run_toml(run: Path, tmp_path: Path) -> N
 
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [[], ["--quality"]])
-def test_nodes_without_networks_are_named(run: Path, tmp_path: Path, options: list[str]) -> None:
+def test_nodes_without_networks_are_named(run, tmp_path, options):
     assert invoke("score", run, "--samples", 40, *options).stderr == ""
     there = shutil.copytree(run, tmp_path / "run")
     (there / "nodes/1/checkpoint.safetensors").unlink()
@@ -253,7 +253,7 @@ def test_nodes_without_networks_are_named(run: Path, tmp_path: Path, options: li
     assert json.loads(result.stdout)["nodes"].keys() == {"0"}
 
 
-def test_the_device_of_scores_can_be_named(run: Path) -> None:
+def test_the_device_of_scores_can_be_named(run):
     assert output("score", run, "--device", "cpu") == output("score", run)
     assert "`tpu`" in str(invoke("score", run, "--device", "tpu").exception)
 

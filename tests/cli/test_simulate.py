@@ -27,14 +27,14 @@ OWN = {
 
 
 @pytest.fixture
-def app() -> typer.Typer:
+def app():
     app = typer.Typer()
     app.command()(simulate)
     return app
 
 
 @pytest.fixture(autouse=True)
-def in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def in_an_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
@@ -44,7 +44,7 @@ def run(app: typer.Typer, *arguments: str) -> Result:
     return result
 
 
-def test_its_own_options_are_these(app: typer.Typer) -> None:
+def test_its_own_options_are_these(app):
     from p2pgan.cli.options import RUN_OPTIONS
 
     parameters = typer.main.get_command(app).params
@@ -54,7 +54,7 @@ def test_its_own_options_are_these(app: typer.Typer) -> None:
 
 
 @pytest.mark.slow
-def test_it_prints_scores_costs_and_places(app: typer.Typer, tmp_path: Path) -> None:
+def test_it_prints_scores_costs_and_places(app, tmp_path):
     result = run(app, "--out", "here", "--no-pictures")
     assert result.exit_code == 0
     lines = result.stdout.splitlines()
@@ -71,7 +71,7 @@ def test_it_prints_scores_costs_and_places(app: typer.Typer, tmp_path: Path) -> 
 
 
 @pytest.mark.slow
-def test_json_is_the_summary_and_nothing_else(app: typer.Typer, tmp_path: Path) -> None:
+def test_json_is_the_summary_and_nothing_else(app, tmp_path):
     result = run(app, "--out", "here", "--json")
     assert result.stdout == (tmp_path / "here/summary.json").read_text()
     assert json.loads(result.stdout)["nodes"] == 2
@@ -85,14 +85,14 @@ def test_json_is_the_summary_and_nothing_else(app: typer.Typer, tmp_path: Path) 
 
 
 @pytest.mark.slow
-def test_a_setting_without_effect_is_told_beside_the_results(app: typer.Typer) -> None:
+def test_a_setting_without_effect_is_told_beside_the_results(app):
     result = run(app, "--json", "--no-pictures", "--set", "swap.every=2")
     assert "`gossip` does not use it: `swap.every`" in result.stderr
     assert json.loads(result.stdout)["algorithm"] == "gossip"
 
 
 @pytest.mark.slow
-def test_without_a_place_runs_get_names_of_their_own(app: typer.Typer, tmp_path: Path) -> None:
+def test_without_a_place_runs_get_names_of_their_own(app, tmp_path):
     for _ in range(2):
         run(app, "--no-pictures")
     names = sorted(path.name for path in (tmp_path / "runs").iterdir())
@@ -100,9 +100,7 @@ def test_without_a_place_runs_get_names_of_their_own(app: typer.Typer, tmp_path:
 
 
 @pytest.mark.slow
-def test_settings_come_from_everywhere(
-    app: typer.Typer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_settings_come_from_everywhere(app, tmp_path, monkeypatch):
     (tmp_path / "my.toml").write_text('algorithm = "standalone"\nseed = 5\n')
     monkeypatch.setenv("P2PGAN_ALGORITHM", "fl-gan")
     result = run(app, "--config", "my.toml", "--exchange-every", "4", "--no-pictures", "--json")
@@ -112,9 +110,7 @@ def test_settings_come_from_everywhere(
 
 
 @pytest.mark.slow
-def test_an_interrupted_run_is_shown_and_is_status_130(
-    app: typer.Typer, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_interrupted_run_is_shown_and_is_status_130(app, monkeypatch):
     def interrupted(lockstep: Lockstep) -> None:
         raise KeyboardInterrupt
 
@@ -125,7 +121,7 @@ def test_an_interrupted_run_is_shown_and_is_status_130(
 
 
 @pytest.mark.slow
-def test_a_recipe_is_refined_by_options(app: typer.Typer) -> None:
+def test_a_recipe_is_refined_by_options(app):
     summary = json.loads(run(app, "quickstart", "-n", "6", "--no-pictures", "--json").stdout)
     found = {key: summary[key] for key in ("overlay", "iterations", "nodes", "exchange_every")}
     assert found == {
@@ -136,7 +132,7 @@ def test_a_recipe_is_refined_by_options(app: typer.Typer) -> None:
     }
 
 
-def test_recipes_are_listed_and_nothing_is_run(app: typer.Typer, tmp_path: Path) -> None:
+def test_recipes_are_listed_and_nothing_is_run(app, tmp_path):
     assert "quickstart: " in run(app, "--list").stdout
     listed = json.loads(run(app, "--list", "--json").stdout)
     assert "chapter4" in [about["name"] for about in listed]
@@ -170,13 +166,7 @@ def test_recipes_are_listed_and_nothing_is_run(app: typer.Typer, tmp_path: Path)
         (["--dataset", "mnist"], "p2pgan data download mnist"),
     ],
 )
-def test_wrong_input_is_one_line_and_writes_nothing(
-    app: typer.Typer,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    arguments: list[str],
-    told: str,
-) -> None:
+def test_wrong_input_is_one_line_and_writes_nothing(app, tmp_path, monkeypatch, arguments, told):
     monkeypatch.setenv("P2PGAN_DATA_DIR", str(tmp_path / "no-data"))
     result = CliRunner().invoke(app, [*TINY, "--out", "here", *arguments])
     assert isinstance(result.exception, P2PGanError)
@@ -185,7 +175,7 @@ def test_wrong_input_is_one_line_and_writes_nothing(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_config_that_is_not_there(app: typer.Typer) -> None:
+def test_a_config_that_is_not_there(app):
     result = CliRunner().invoke(app, ["--config", "none.toml"])
     assert isinstance(result.exception, ConfigError)
 
@@ -200,7 +190,7 @@ PROCESS = {
 }
 
 
-def test_a_place_is_what_torchrun_says() -> None:
+def test_a_place_is_what_torchrun_says():
     assert place_from(PROCESS) == Place(rank=3, count=4, local_rank=1, local_count=2)
 
 
@@ -208,7 +198,7 @@ def test_a_place_is_what_torchrun_says() -> None:
     "environment",
     [{}, {"RANK": "0", "WORLD_SIZE": "4"}, PROCESS | {"WORLD_SIZE": "1"}, {"MASTER_ADDR": "x"}],
 )
-def test_without_others_there_is_no_place(environment: dict[str, str]) -> None:
+def test_without_others_there_is_no_place(environment):
     """A cluster's leftover variables do not make a run wait for nobody."""
     assert place_from(environment) is None
 
@@ -222,7 +212,7 @@ def test_without_others_there_is_no_place(environment: dict[str, str]) -> None:
         ("MASTER_PORT", "", "got nothing - at MASTER_PORT"),
     ],
 )
-def test_a_place_that_makes_no_sense_is_refused(name: str, value: str, told: str) -> None:
+def test_a_place_that_makes_no_sense_is_refused(name, value, told):
     with pytest.raises(ConfigError, match=told):
         place_from(PROCESS | {name: value})
 
@@ -239,7 +229,7 @@ def torchrun(count: int, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.mark.slow
-def test_torchrun_shares_the_nodes_and_one_process_speaks(tmp_path: Path) -> None:
+def test_torchrun_shares_the_nodes_and_one_process_speaks(tmp_path):
     done = torchrun(2, "--out", "here", "--json", "-n", "3", "--algorithm", "fl-gan")
     assert done.returncode == 0, done.stderr
     assert done.stdout == (tmp_path / "here/summary.json").read_text()

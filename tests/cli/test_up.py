@@ -51,7 +51,7 @@ def is_running(pid: int) -> bool:
     return True
 
 
-def test_one_json_document_and_nothing_else_on_stdout(tmp_path: Path) -> None:
+def test_one_json_document_and_nothing_else_on_stdout(tmp_path):
     arguments = ["-n", "3", "--algorithm", "gossip-ind", "--iterations", "60", "--json"]
     done = subprocess.run(
         command(*arguments, "--out", "run", "--track", "tensorboard"),
@@ -81,7 +81,7 @@ def endless(out: Path, nodes: int) -> Forked:
     return Forked("-m", "p2pgan", "up", *SMALL, *words)
 
 
-def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path: Path) -> None:
+def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path):
     """A terminal interrupts the whole group. This is a real interpreter, with its shutdown."""
     out = tmp_path / "run"
     process = subprocess.Popen(
@@ -115,7 +115,7 @@ def check_interrupted(out: Path, nodes: int) -> None:
     assert directory.read_summary()["interrupted"] is True
 
 
-def test_nodes_do_not_outlive_a_supervisor_that_was_killed(tmp_path: Path) -> None:
+def test_nodes_do_not_outlive_a_supervisor_that_was_killed(tmp_path):
     out = tmp_path / "run"
     with endless(out, 2):  # which kills the supervisor at its end
         wait_until(lambda: is_training(out, 2))
@@ -138,9 +138,7 @@ def test_nodes_do_not_outlive_a_supervisor_that_was_killed(tmp_path: Path) -> No
         (["--resume", "nowhere"], "at nowhere"),
     ],
 )
-def test_what_cannot_be_run_is_one_line(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, arguments: list[str], told: str
-) -> None:
+def test_what_cannot_be_run_is_one_line(tmp_path, monkeypatch, arguments, told):
     """And begins nothing; what the command line makes of an error is tested with the app."""
     monkeypatch.chdir(tmp_path)
     result = CliRunner().invoke(app, ["up", *SMALL, *arguments])

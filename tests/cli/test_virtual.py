@@ -22,14 +22,14 @@ MADE_UP = [*TINY, "--train", "gradient-free"]
 
 
 @pytest.fixture
-def app() -> typer.Typer:
+def app():
     app = typer.Typer()
     app.command()(simulate)
     return app
 
 
 @pytest.fixture(autouse=True)
-def in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def in_an_empty_folder(tmp_path, monkeypatch):
     """Without any data."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("P2PGAN_DATA_DIR", str(tmp_path / "no-data"))
@@ -42,7 +42,7 @@ def run(app: typer.Typer, *arguments: str) -> Result:
 
 
 @pytest.mark.slow
-def test_it_prints_its_virtual_time_and_draws_pictures(app: typer.Typer, tmp_path: Path) -> None:
+def test_it_prints_its_virtual_time_and_draws_pictures(app, tmp_path):
     result = run(app, *NETWORKS, "--out", "here")
     assert result.exit_code == 0
     assert "(0.4 s of virtual time)" in result.stdout
@@ -52,9 +52,7 @@ def test_it_prints_its_virtual_time_and_draws_pictures(app: typer.Typer, tmp_pat
 
 @pytest.mark.slow
 @pytest.mark.parametrize("train", ["gradient-free", "none"])
-def test_without_networks_there_is_nothing_to_draw(
-    app: typer.Typer, tmp_path: Path, train: str
-) -> None:
+def test_without_networks_there_is_nothing_to_draw(app, tmp_path, train):
     result = run(app, *TINY, "--train", train, "--out", "here", "--json")
     assert json.loads(result.stdout)["virtual"]["survivors"] == 3
     assert result.stdout == (tmp_path / "here/summary.json").read_text()
@@ -63,7 +61,7 @@ def test_without_networks_there_is_nothing_to_draw(
 
 
 @pytest.mark.slow
-def test_train_is_short_for_a_setting(app: typer.Typer, tmp_path: Path) -> None:
+def test_train_is_short_for_a_setting(app, tmp_path):
     run(app, *MADE_UP, "--out", "here")
     assert 'train = "gradient-free"' in (tmp_path / "here/run.toml").read_text()
     run(app, *TINY, "--set", "virtual.train=none", "--out", "there")
@@ -71,7 +69,7 @@ def test_train_is_short_for_a_setting(app: typer.Typer, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_nodes_can_be_sampled_and_scored(app: typer.Typer, tmp_path: Path) -> None:
+def test_nodes_can_be_sampled_and_scored(app, tmp_path):
     run(app, *NETWORKS, "--out", "here", "--no-pictures")
     tool = typer.Typer()
     tool.command()(sample.sample)
@@ -85,9 +83,7 @@ def test_nodes_can_be_sampled_and_scored(app: typer.Typer, tmp_path: Path) -> No
     assert again["scores"]["fid"]["mean"] == pytest.approx(summary["scores"]["fid"]["mean"])
 
 
-def test_an_interrupted_run_is_shown_and_is_status_130(
-    app: typer.Typer, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_an_interrupted_run_is_shown_and_is_status_130(app, monkeypatch, tmp_path):
     def interrupt(stage: sim.VirtualRun) -> sim.Progress:
         os.kill(os.getpid(), signal.SIGINT)
         monkeypatch.undo()
@@ -103,9 +99,7 @@ def test_an_interrupted_run_is_shown_and_is_status_130(
     assert json.loads((tmp_path / "here/summary.json").read_text())["interrupted"] is True
 
 
-def test_processes_do_not_share_a_run_in_virtual_time(
-    app: typer.Typer, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_processes_do_not_share_a_run_in_virtual_time(app, monkeypatch, tmp_path):
     """Each would play all of it, into one directory."""
     for name, value in {"RANK": "0", "WORLD_SIZE": "2", "LOCAL_RANK": "0"}.items():
         monkeypatch.setenv(name, value)
@@ -129,7 +123,7 @@ def played_records(path: Path) -> int:
 
 
 @pytest.mark.slow
-def test_a_replay_is_the_same(app: typer.Typer, tmp_path: Path) -> None:
+def test_a_replay_is_the_same(app, tmp_path):
     faults = ["--set", "virtual.preset=random", "--set", "virtual.loss=0.1", "--seed", "3"]
     run(app, *MADE_UP, *faults, "--out", "first")
     result = run(app, "--replay", "first", "--out", "second")
@@ -139,9 +133,7 @@ def test_a_replay_is_the_same(app: typer.Typer, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(
-    app: typer.Typer, tmp_path: Path
-) -> None:
+def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(app, tmp_path):
     run(app, *MADE_UP, "--out", "first")
     count = played_records(tmp_path / "first")
     result = CliRunner().invoke(logs.app, ["replay", "first"])
@@ -154,7 +146,7 @@ def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(
 
 
 @pytest.mark.slow
-def test_a_changed_log_is_noticed(app: typer.Typer, tmp_path: Path) -> None:
+def test_a_changed_log_is_noticed(app, tmp_path):
     run(app, *MADE_UP, "--out", "first")
     path = tmp_path / "first/events.jsonl"
     lines = path.read_text().splitlines()
@@ -173,9 +165,7 @@ def test_a_changed_log_is_noticed(app: typer.Typer, tmp_path: Path) -> None:
         ([], "not a run directory"),
     ],
 )
-def test_wrong_input_is_one_line_and_writes_nothing(
-    app: typer.Typer, tmp_path: Path, arguments: list[str], told: str
-) -> None:
+def test_wrong_input_is_one_line_and_writes_nothing(app, tmp_path, arguments, told):
     result = CliRunner().invoke(app, ["--replay", "first", *arguments])
     assert isinstance(result.exception, P2PGanError)
     assert told in str(result.exception)
@@ -183,7 +173,7 @@ def test_wrong_input_is_one_line_and_writes_nothing(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_bar_goes_to_terminals_only(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_bar_goes_to_terminals_only(capsys):
     values: dict[str, Any] = {"virtual_s": 1.0, "horizon_s": 4.0, "living": 2, "nodes": 3}
     with virtual_progress() as (on_progress, on_interrupt):
         on_progress(sim.Progress(**values, iterations=5, events=6, fid=None))

@@ -45,14 +45,14 @@ def blocks(values_V: np.ndarray) -> list[np.ndarray]:
 
 @pytest.mark.parametrize("format_", ALL, ids=repr)
 @pytest.mark.parametrize("values", [1, 2, 3, 4, 127, 128, 129, 1000])
-def test_vectors_fill_whole_words_and_have_the_announced_size(format_: Format, values: int) -> None:
+def test_vectors_fill_whole_words_and_have_the_announced_size(format_, values):
     assert format_.bytes_of(values) % WORD_BYTES == 0
     assert through(format_, np.ones((2, values), np.float32)).shape == (2, values)
 
 
 @pytest.mark.always
 @given(finite)
-def test_finite_numbers_stay_finite(values: np.ndarray) -> None:
+def test_finite_numbers_stay_finite(values):
     for format_ in ALL:
         assert np.isfinite(through(format_, values)).all()
         assert np.isfinite(through(format_, np.abs(values))).all()
@@ -60,12 +60,12 @@ def test_finite_numbers_stay_finite(values: np.ndarray) -> None:
 
 @pytest.mark.always
 @given(finite)
-def test_float32_comes_back_to_the_bit(values: np.ndarray) -> None:
+def test_float32_comes_back_to_the_bit(values):
     assert through(Exact(), values).tobytes() == values.tobytes()
 
 
 @given(finite)
-def test_bfloat16_is_off_by_less_than_its_last_bit(values: np.ndarray) -> None:
+def test_bfloat16_is_off_by_less_than_its_last_bit(values):
     exact = values.astype(np.float64)
     off = np.abs(through(Bfloat16(), values) - exact)
     smallest = 2.0**-133  # the last bit of numbers that are too small for all 8
@@ -73,7 +73,7 @@ def test_bfloat16_is_off_by_less_than_its_last_bit(values: np.ndarray) -> None:
 
 
 @given(finite)
-def test_int8_is_off_by_less_than_a_step_of_its_block(values: np.ndarray) -> None:
+def test_int8_is_off_by_less_than_a_step_of_its_block(values):
     """Against a loop in float64."""
     found = through(Linear(), values)
     for row, came in zip(values.astype(np.float64), found.astype(np.float64), strict=True):
@@ -83,7 +83,7 @@ def test_int8_is_off_by_less_than_a_step_of_its_block(values: np.ndarray) -> Non
 
 
 @given(finite)
-def test_second_moments_keep_their_size_and_only_0_becomes_0(values: np.ndarray) -> None:
+def test_second_moments_keep_their_size_and_only_0_becomes_0(values):
     positive = np.abs(values)
     found = through(Logarithmic(), positive)
     assert ((found == 0) == (positive == 0)).all()
@@ -95,7 +95,7 @@ def test_second_moments_keep_their_size_and_only_0_becomes_0(values: np.ndarray)
 
 
 @pytest.mark.parametrize("format_", [Bfloat16(), Linear(), Logarithmic()], ids=repr)
-def test_rounding_is_right_in_the_mean(format_: Format) -> None:
+def test_rounding_is_right_in_the_mean(format_):
     """Also of what moves by far less than a step: to the nearest, all of them would be equal."""
     values = np.linspace(0.9003, 0.9004, 128_000, dtype=np.float32)[None]
     values[0, ::BLOCK_VALUES] = 1.0  # the scale of each block
@@ -108,9 +108,7 @@ def test_rounding_is_right_in_the_mean(format_: Format) -> None:
 
 @pytest.mark.parametrize("format_", SIGNED[1:], ids=repr)
 @pytest.mark.parametrize("count", [1, 2, 4, 8, 10])
-def test_means_of_rounded_networks_are_rounded_right_in_the_mean(
-    format_: Format, count: int
-) -> None:
+def test_means_of_rounded_networks_are_rounded_right_in_the_mean(format_, count):
     """Their lowest bits are 0, and what lies between two steps does so at few places. Were those
     always rounded the same way, federated averaging would make the networks larger and larger."""
     normal = np.random.default_rng(0).standard_normal((count, 200_000), dtype=np.float32)
@@ -122,7 +120,7 @@ def test_means_of_rounded_networks_are_rounded_right_in_the_mean(
 
 
 @given(finite)
-def test_of_a_matrix_the_means_of_rows_and_columns_come(values: np.ndarray) -> None:
+def test_of_a_matrix_the_means_of_rows_and_columns_come(values):
     """Against the product in float64; all is finite."""
     positive = np.abs(np.concatenate([values[0], values[0]]))[None]
     rows = 2
@@ -135,7 +133,7 @@ def test_of_a_matrix_the_means_of_rows_and_columns_come(values: np.ndarray) -> N
     assert (np.abs(found.reshape(rows, columns) - wanted) <= 1e-5 * wanted + least).all()
 
 
-def test_products_come_back_from_their_means() -> None:
+def test_products_come_back_from_their_means():
     matrix = np.outer([1.0, 1e-9, 0.0], [3.0, 1e-3, 2.0, 0.5]).astype(np.float32).reshape(1, 12)
     np.testing.assert_allclose(through(Factored(3, 4), matrix), matrix, rtol=1e-6)
     matrix[0, 5] = np.nan
@@ -143,7 +141,7 @@ def test_products_come_back_from_their_means() -> None:
 
 
 @given(finite)
-def test_what_was_rounded_once_stays_as_it_is(values: np.ndarray) -> None:
+def test_what_was_rounded_once_stays_as_it_is(values):
     """So a network may be handed on, as in the last step."""
     for format_ in (Bfloat16(), Logarithmic()):
         once = through(format_, np.abs(values))
@@ -152,7 +150,7 @@ def test_what_was_rounded_once_stays_as_it_is(values: np.ndarray) -> None:
 
 @pytest.mark.parametrize("format_", SIGNED, ids=repr)
 @pytest.mark.parametrize("wrong", [math.nan, math.inf, -math.inf])
-def test_what_has_diverged_is_seen_at_the_other_end(format_: Format, wrong: float) -> None:
+def test_what_has_diverged_is_seen_at_the_other_end(format_, wrong):
     values = np.linspace(-1, 1, 300, dtype=np.float32)[None]
     values[0, 200] = wrong
     found = through(format_, values)
@@ -160,13 +158,13 @@ def test_what_has_diverged_is_seen_at_the_other_end(format_: Format, wrong: floa
     assert np.isfinite(found[0, :128]).all()
 
 
-def test_a_second_moment_that_has_diverged_is_seen() -> None:
+def test_a_second_moment_that_has_diverged_is_seen():
     for wrong in (math.nan, -math.nan, math.inf):
         assert not np.isfinite(through(Logarithmic(), np.array([[1, wrong]], np.float32))).all()
 
 
 @given(st.binary(min_size=8, max_size=600), st.sampled_from(ALL))
-def test_any_bytes_are_read_as_numbers(data: bytes, format_: Format) -> None:
+def test_any_bytes_are_read_as_numbers(data, format_):
     """Whoever looks at them afterwards finds what is not finite."""
     values = max(v for v in range(600) if format_.bytes_of(v) <= len(data))
     coded = np.frombuffer(data, np.uint8)[None, : format_.bytes_of(values)].copy()

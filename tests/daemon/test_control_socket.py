@@ -7,7 +7,7 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -19,7 +19,7 @@ from p2pgan.errors import TransportError
 
 
 @pytest.fixture
-def open_desk() -> Iterator[ControlSocket]:
+def open_desk():
     made = ControlSocket()
     yield made
     made.close()
@@ -63,7 +63,7 @@ def asked(made: ControlSocket, body: bytes) -> Callable[[], bytes]:
     return answer
 
 
-def test_a_question_of_any_size_is_answered(open_desk: ControlSocket) -> None:
+def test_a_question_of_any_size_is_answered(open_desk):
     for size in (1, MAX_BYTES):
         answer = asked(open_desk, b"?" * size)
         assert whole(open_desk) == b"?" * size
@@ -71,14 +71,14 @@ def test_a_question_of_any_size_is_answered(open_desk: ControlSocket) -> None:
         assert answer() == b"!" * size
 
 
-def test_one_question_after_the_other(open_desk: ControlSocket) -> None:
+def test_one_question_after_the_other(open_desk):
     answers = [asked(open_desk, bytes([letter])) for letter in b"ab"]
     for _ in answers:
         open_desk.answer(whole(open_desk).upper())
     assert [answer() for answer in answers] == [b"A", b"B"]
 
 
-def test_who_says_too_much_or_goes_is_forgotten(open_desk: ControlSocket) -> None:
+def test_who_says_too_much_or_goes_is_forgotten(open_desk):
     with connected(open_desk) as chatty:
         chatty.settimeout(0.0)
         while not is_cut(chatty):
@@ -94,9 +94,7 @@ def test_who_says_too_much_or_goes_is_forgotten(open_desk: ControlSocket) -> Non
     assert answer() == b"yes"
 
 
-def test_it_lives_on_when_no_descriptor_is_left(
-    open_desk: ControlSocket, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_it_lives_on_when_no_descriptor_is_left(open_desk, monkeypatch):
     monkeypatch.setattr(control, "DEAF_S", 0.0)
     answer = asked(open_desk, b"later")
     accept = socket.socket.accept
@@ -114,7 +112,7 @@ def test_it_lives_on_when_no_descriptor_is_left(
     assert answer() == b"now"
 
 
-def test_a_socket_that_says_nothing_is_no_answer() -> None:
+def test_a_socket_that_says_nothing_is_no_answer():
     address = local_socket.new_address()
     with socket.socket(socket.AF_UNIX) as deaf:
         deaf.bind(local_socket.path_of(address))
@@ -136,7 +134,7 @@ def test_an_answer_may_be_longer_than_a_socket_takes_at_once(open_desk):
 
 
 @pytest.fixture
-def temporary(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+def temporary(monkeypatch):
     """A machine without a runtime folder. Its temporary files have a path that a socket fits in."""
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:
         monkeypatch.setenv("XDG_RUNTIME_DIR", f"{folder}/none")
@@ -145,7 +143,7 @@ def temporary(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 @pytest.fixture
-def listening(temporary: Path) -> Iterator[str]:
+def listening(temporary):
     """An address where somebody listens."""
     address = control.new_address()
     with socket.socket(socket.AF_UNIX) as listener:
@@ -164,24 +162,22 @@ def dead_pid() -> int:
     return ended.pid
 
 
-def test_the_runtime_folder_comes_first(temporary: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_runtime_folder_comes_first(temporary, monkeypatch):
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(temporary))
     assert folder_of(control.new_address()) == temporary / "p2pgan"
 
 
-def test_else_the_folder_is_among_the_temporary_files(temporary: Path) -> None:
+def test_else_the_folder_is_among_the_temporary_files(temporary):
     folder = folder_of(control.new_address())
     assert folder == temporary / f"p2pgan-{os.getuid()}"
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
 
 
-def test_two_addresses_differ(temporary: Path) -> None:
+def test_two_addresses_differ(temporary):
     assert control.new_address() != control.new_address()
 
 
-def test_a_path_that_is_too_long_is_not_taken(
-    temporary: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_path_that_is_too_long_is_not_taken(temporary, monkeypatch):
     deep = temporary / ("x" * 90)
     deep.mkdir()
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(deep))
@@ -191,14 +187,14 @@ def test_a_path_that_is_too_long_is_not_taken(
         control.new_address()
 
 
-def test_a_folder_that_others_may_enter_is_closed(temporary: Path) -> None:
+def test_a_folder_that_others_may_enter_is_closed(temporary):
     folder = temporary / f"p2pgan-{os.getuid()}"
     folder.mkdir(mode=0o755)
     control.new_address()
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
 
 
-def test_a_link_or_a_file_in_its_place_is_refused(temporary: Path) -> None:
+def test_a_link_or_a_file_in_its_place_is_refused(temporary):
     """Both may be somebody else's, who waits for us to use them."""
     place = temporary / f"p2pgan-{os.getuid()}"
     place.symlink_to(temporary)
@@ -211,7 +207,7 @@ def test_a_link_or_a_file_in_its_place_is_refused(temporary: Path) -> None:
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can give a folder away")
-def test_a_folder_of_somebody_else_is_refused(temporary: Path) -> None:
+def test_a_folder_of_somebody_else_is_refused(temporary):
     place = temporary / f"p2pgan-{os.getuid()}"
     place.mkdir()
     os.chown(place, 65534, 65534)
@@ -219,11 +215,11 @@ def test_a_folder_of_somebody_else_is_refused(temporary: Path) -> None:
         control.new_address()
 
 
-def test_who_listens_is_alive(listening: str) -> None:
+def test_who_listens_is_alive(listening):
     control.check_alive(listening)
 
 
-def test_who_was_killed_is_gone_and_so_is_who_never_was(temporary: Path) -> None:
+def test_who_was_killed_is_gone_and_so_is_who_never_was(temporary):
     address = control.new_address()
     with pytest.raises(TransportError, match="no longer running"):
         control.check_alive(address)
@@ -233,14 +229,14 @@ def test_who_was_killed_is_gone_and_so_is_who_never_was(temporary: Path) -> None
         control.check_alive(address)
 
 
-def test_tcp_waits_for_keys() -> None:
+def test_tcp_waits_for_keys():
     with pytest.raises(TransportError, match="`ssh`"):
         control.check_alive("tcp://127.0.0.1:5550")
     with pytest.raises(TransportError, match="`--run DIR`"):
         control.check_alive("foo")
 
 
-def test_what_the_killed_leave_behind_is_swept(listening: str) -> None:
+def test_what_the_killed_leave_behind_is_swept(listening):
     """But nobody's who lives, or listens in another process namespace."""
     folder = folder_of(listening)
     stale = folder / f"{dead_pid()}-00000000.sock"

@@ -108,9 +108,7 @@ class Once:
 
 
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_run_ends_well_and_its_generator_is_the_coordinator_s(
-    tmp_path: Path, algorithm: str
-) -> None:
+def test_a_run_ends_well_and_its_generator_is_the_coordinator_s(tmp_path, algorithm):
     seen: list[Progress] = []
     out = tmp_path / "run"
     config = config_of(algorithm=algorithm, coordinator=PATIENT)
@@ -151,9 +149,7 @@ HOSTILE: dict[str, Any] = {
     ],
     ids=["md-gan", "md-gan-hostile", "md-gan-odds", "fl-gan-hostile"],
 )
-def test_daemons_compute_what_the_simulator_computes(
-    tmp_path: Path, algorithm: str, iterations: int, settings: dict[str, Any]
-) -> None:
+def test_daemons_compute_what_the_simulator_computes(tmp_path, algorithm, iterations, settings):
     """Discriminator by discriminator, as daemons do: in larger blocks sums round otherwise, which
     a long training amplifies."""
     from p2pgan.config.training import EngineConfig
@@ -180,14 +176,14 @@ def test_daemons_compute_what_the_simulator_computes(
         assert real[key] == pytest.approx(simulated[key], abs=1e-4)
 
 
-def test_each_feedback_counts_as_it_comes(tmp_path: Path) -> None:
+def test_each_feedback_counts_as_it_comes(tmp_path):
     out = tmp_path / "run"
     md = SplitConfig(asynchronous=True, staleness="parameter", share=0.2)
     assert run(config_of(md=md, iterations=30), out).failed == {}
     assert bodies(out, NodeStopped, HUB)[0].iterations == 30
 
 
-def test_updates_are_masked_and_a_killed_worker_spoils_no_sum(tmp_path: Path) -> None:
+def test_updates_are_masked_and_a_killed_worker_spoils_no_sum(tmp_path):
     out = tmp_path / "run"
     config = config_of(
         algorithm="fl-gan",
@@ -207,9 +203,7 @@ def test_updates_are_masked_and_a_killed_worker_spoils_no_sum(tmp_path: Path) ->
     assert bodies(out, SumFailed) == []
 
 
-def test_a_worker_that_stays_frozen_is_killed_when_all_is_over(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_worker_that_stays_frozen_is_killed_when_all_is_over(tmp_path, monkeypatch):
     """Nobody else could end it, and the supervisor waits for all."""
     monkeypatch.setattr(children, "STOP_EXTRA_S", 0.5)
     out = tmp_path / "run"
@@ -225,7 +219,7 @@ def test_a_worker_that_stays_frozen_is_killed_when_all_is_over(
     assert outcome.summary["iterations"] == 100
 
 
-def test_a_coordinator_that_was_killed_goes_on_from_its_checkpoint(tmp_path, restarted) -> None:
+def test_a_coordinator_that_was_killed_goes_on_from_its_checkpoint(tmp_path, restarted):
     """Workers wait; the run ends with all iterations, and one log tells of both starts."""
     out = tmp_path / "run"
     config = config_of(nodes=2, iterations=200, exchange_every=10)
@@ -266,7 +260,7 @@ def test_a_supervisor_can_start_a_killed_coordinator_again(tmp_path, monkeypatch
     assert {body.reason for body in bodies(out, NodeStopped)} == {"finished"}
 
 
-def test_a_run_that_was_stopped_goes_on_where_it_lies(tmp_path: Path) -> None:
+def test_a_run_that_was_stopped_goes_on_where_it_lies(tmp_path):
     out = tmp_path / "run"
     config = config_of(algorithm="fl-gan", nodes=2, iterations=200, exchange_every=10)
     stop = Once(50, lambda: os.kill(os.getpid(), signal.SIGTERM))
@@ -283,7 +277,7 @@ def test_a_run_that_was_stopped_goes_on_where_it_lies(tmp_path: Path) -> None:
         assert len({body.address for body in bodies(moved, NodeStarted, node)}) == 1
 
 
-def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path, restarted) -> None:
+def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path, restarted):
     """It is given a discriminator, and makes rounds again."""
     out = tmp_path / "run"
     again = []
@@ -344,7 +338,7 @@ class Node:
         }
 
 
-def test_a_worker_with_other_settings_is_refused_on_both_sides(tmp_path: Path) -> None:
+def test_a_worker_with_other_settings_is_refused_on_both_sides(tmp_path):
     """And the run goes on with the others."""
     names = (HUB, "0", "1", "2")
     addresses = free_addresses(names)

@@ -22,7 +22,7 @@ def found(findings: Iterator[doctor.Finding]) -> dict[str, doctor.Finding]:
     return {finding.check: finding for finding in findings}
 
 
-def test_this_machine_can_run_a_node(tmp_path: Path) -> None:
+def test_this_machine_can_run_a_node(tmp_path):
     told = found(doctor.machine(tmp_path / "runs" / "not" / "there", tmp_path, 4))
     assert {check for check, finding in told.items() if finding.verdict == "failed"} == set()
     assert {"python", "torch", "pyzmq", "libzmq", "ipc", "curve", "disk"} <= told.keys()
@@ -31,9 +31,7 @@ def test_this_machine_can_run_a_node(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == [], "nothing is left behind"
 
 
-def test_versions_older_than_the_tested_ones_are_told(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_versions_older_than_the_tested_ones_are_told(tmp_path, monkeypatch):
     have = {"torch": "2.10.0+cpu", "pyzmq": "27.10.0"}
     monkeypatch.setattr(doctor, "version", have.__getitem__)
     told = found(doctor.machine(tmp_path, tmp_path, 0))
@@ -42,21 +40,21 @@ def test_versions_older_than_the_tested_ones_are_told(
     assert told["pyzmq"].verdict == "ok", "27.10 is later than 27.3"
 
 
-def test_a_library_without_ipc_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_library_without_ipc_fails(tmp_path, monkeypatch):
     able = Capabilities("4.3.5", has_ipc=False, has_curve=True)
     monkeypatch.setattr(doctor, "capabilities", lambda: able)
     told = found(doctor.machine(tmp_path, tmp_path, 0))
     assert (told["ipc"].verdict, told["curve"].verdict) == ("failed", "ok")
 
 
-def test_many_neighbors_need_many_descriptors(tmp_path: Path) -> None:
+def test_many_neighbors_need_many_descriptors(tmp_path):
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     told = found(doctor.machine(tmp_path, tmp_path, most))
     assert told["open files"].verdict == "failed"
     assert "ulimit -H -n" in told["open files"].hint
 
 
-def test_the_descriptors_of_a_node_are_as_many_as_is_said() -> None:
+def test_the_descriptors_of_a_node_are_as_many_as_is_said():
     """Ours and those of eight neighbors that it calls, and that call it."""
     count = 8
     before = len(list(Path("/proc/self/fd").iterdir()))
@@ -69,9 +67,7 @@ def test_the_descriptors_of_a_node_are_as_many_as_is_said() -> None:
     assert own + 2 * count <= doctor.FILES + doctor.FILES_PER_NEIGHBOR * count
 
 
-def test_a_disk_that_is_full_or_slow_is_told(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_disk_that_is_full_or_slow_is_told(tmp_path, monkeypatch):
     monkeypatch.setattr(doctor, "_write_s", lambda folder: doctor.SLOW_WRITE_S + 1)
     assert found(doctor.machine(tmp_path, tmp_path, 0))["disk"].verdict == "warning"
 
@@ -88,7 +84,7 @@ def test_a_disk_that_is_full_or_slow_is_told(
 # -- ports -----------------------------------------------------------------------------------------
 
 
-def test_two_that_stand_in_for_their_nodes_reach_each_other() -> None:
+def test_two_that_stand_in_for_their_nodes_reach_each_other():
     addresses = free_addresses("AB")
     places = [
         doctor.Place(node=node, address=addresses[node], neighbors={peer: addresses[peer]})
@@ -105,7 +101,7 @@ def test_two_that_stand_in_for_their_nodes_reach_each_other() -> None:
         transport.close(0)
 
 
-def test_neighbors_are_asked_whether_they_know_our_key(tmp_path: Path) -> None:
+def test_neighbors_are_asked_whether_they_know_our_key(tmp_path):
     """B has never heard of A; C is not known to A."""
     for node in "ABC":
         create(tmp_path / node, node)
@@ -129,7 +125,7 @@ def test_neighbors_are_asked_whether_they_know_our_key(tmp_path: Path) -> None:
             assert "does not know this node" in found.found
 
 
-def test_a_node_that_runs_already_is_no_fault() -> None:
+def test_a_node_that_runs_already_is_no_fault():
     running = Transport("tcp://127.0.0.1:*", {})
     place = doctor.Place(node="A", address=running.address, neighbors={})
     own, transport = doctor.stand_in(place)
@@ -139,7 +135,7 @@ def test_a_node_that_runs_already_is_no_fault() -> None:
     assert "answers there" in own.found
 
 
-def test_an_address_of_another_machine_cannot_be_bound(monkeypatch) -> None:
+def test_an_address_of_another_machine_cannot_be_bound(monkeypatch):
     monkeypatch.setattr(doctor, "reach", lambda address, timeout_s: "no answer")
     place = doctor.Place(node="A", address="tcp://192.0.2.1:5550", neighbors={})
     own, transport = doctor.stand_in(place)
@@ -147,7 +143,7 @@ def test_an_address_of_another_machine_cannot_be_bound(monkeypatch) -> None:
     assert own.verdict == "failed"
 
 
-def test_nobody_there_is_told_with_what_to_do() -> None:
+def test_nobody_there_is_told_with_what_to_do():
     place = doctor.Place(node="A", address=None, neighbors=free_addresses("B") | {"C": None})
     assert doctor.stand_in(place)[0].verdict == "failed"
     refused = doctor.neighbor(place, "B", 30.0)
@@ -160,12 +156,12 @@ def test_nobody_there_is_told_with_what_to_do() -> None:
 @pytest.mark.parametrize(
     "address", ["ipc:///x", "tcp://host", "tcp://host:x", "host:1", "tcp://:5"]
 )
-def test_what_is_no_address_is_not_tried(address: str) -> None:
+def test_what_is_no_address_is_not_tried(address):
     assert "tcp://HOST:PORT" in doctor.reach(address, 30.0)
 
 
 @pytest.mark.parametrize("words", [b"", b"SSH-2.0-OpenSSH_9.2\r\n"])
-def test_something_else_that_listens_is_told(words: bytes) -> None:
+def test_something_else_that_listens_is_told(words):
     with socket.create_server(("127.0.0.1", 0)) as listener:
         answered = _answer_once(listener, words)
         problem = doctor.reach(f"tcp://127.0.0.1:{listener.getsockname()[1]}", 30.0)
@@ -187,7 +183,7 @@ def _answer_once(listener: socket.socket, words: bytes) -> threading.Thread:
     return thread
 
 
-def test_who_accepts_and_says_nothing_is_given_up() -> None:
+def test_who_accepts_and_says_nothing_is_given_up():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         problem = doctor.reach(f"tcp://127.0.0.1:{listener.getsockname()[1]}", 0.05)
     assert "no answer" in problem

@@ -3,7 +3,6 @@
 import json
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -67,7 +66,7 @@ print(json.dumps({"status": status, **told}))
 """
 
 
-def test_training_goes_on_and_saving_as_soon_as_there_is_room(tmp_path: Path) -> None:
+def test_training_goes_on_and_saving_as_soon_as_there_is_room(tmp_path):
     disk, out = tmp_path / "disk", tmp_path / "events.jsonl"
     disk.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", f"size={SIZE_MB}m", "tmpfs", str(disk)]

@@ -19,22 +19,20 @@ from tests.daemon.statistics import STATISTICS, health_of
         (100.0, True, "hangs"),
     ],
 )
-def test_a_node_is_healthy_if_loop_and_training_live(
-    now: float, is_degraded: bool, problem: str
-) -> None:
+def test_a_node_is_healthy_if_loop_and_training_live(now, is_degraded, problem):
     told = health_of(is_degraded=is_degraded).problem(now)
     assert problem in told
     assert bool(told) == bool(problem)
 
 
 @pytest.mark.parametrize("phase", Phase)
-def test_who_starts_or_ends_does_not_take_part(phase: Phase) -> None:
+def test_who_starts_or_ends_does_not_take_part(phase):
     told = health_of(phase=phase.value).standing
     assert (told == "starting") == (phase in (Phase.IDLE, Phase.GATHERING))
     assert (told == "ending") == (phase in (Phase.SAVING, Phase.LEAVING, Phase.CLOSED))
 
 
-def test_records_are_counted() -> None:
+def test_records_are_counted():
     observed = Observed()
     for kind, fields in (
         ("vector_sent", {"bytes": 10}),

@@ -3,11 +3,9 @@
 import dataclasses
 import http.client
 import socket
-from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
@@ -30,12 +28,12 @@ class Clock:
 
 
 @pytest.fixture
-def clock() -> Clock:
+def clock():
     return Clock()
 
 
 @pytest.fixture
-def server(clock: Clock) -> Iterator[HealthServer]:
+def server(clock):
     made = HealthServer("0", clock)
     yield made
     made.close()
@@ -48,17 +46,17 @@ def get(server: HealthServer, path: str, method: str = "GET") -> tuple[int, str]
         return answer.status, answer.read().decode()
 
 
-def test_a_port_alone_is_for_this_machine_only(server: HealthServer) -> None:
+def test_a_port_alone_is_for_this_machine_only(server):
     assert server.url.startswith("http://127.0.0.1:")
 
 
-def test_before_the_loop_turns_nothing_is_well(server: HealthServer) -> None:
+def test_before_the_loop_turns_nothing_is_well(server):
     assert get(server, "/healthz") == (503, "not up yet\n")
     assert get(server, "/readyz")[0] == 503
     assert get(server, "/metrics") == (200, "")
 
 
-def test_a_node_that_trains_is_well_and_ready(server: HealthServer) -> None:
+def test_a_node_that_trains_is_well_and_ready(server):
     server.tell(health_of())
     assert get(server, "/healthz") == (200, "ok\n")
     assert get(server, "/readyz") == (200, "ok\n")
@@ -66,15 +64,13 @@ def test_a_node_that_trains_is_well_and_ready(server: HealthServer) -> None:
 
 
 @pytest.mark.parametrize("phase", ["gathering", "leaving"])
-def test_who_starts_or_ends_lives_but_is_not_ready(server: HealthServer, phase: str) -> None:
+def test_who_starts_or_ends_lives_but_is_not_ready(server, phase):
     server.tell(health_of(phase=phase))
     assert get(server, "/healthz")[0] == 200
     assert get(server, "/readyz") == (503, f"the node is {phase}\n")
 
 
-def test_a_loop_that_does_not_turn_is_told_by_the_clock_alone(
-    server: HealthServer, clock: Clock
-) -> None:
+def test_a_loop_that_does_not_turn_is_told_by_the_clock_alone(server, clock):
     server.tell(health_of())
     clock.now += LOOP_SILENCE_S + 1
     for path in ("/healthz", "/readyz"):
@@ -83,7 +79,7 @@ def test_a_loop_that_does_not_turn_is_told_by_the_clock_alone(
         assert "11 s" in line
 
 
-def test_a_training_that_hangs_is_told(server: HealthServer) -> None:
+def test_a_training_that_hangs_is_told(server):
     server.tell(health_of(is_degraded=True))
     assert get(server, "/healthz") == (503, "the training hangs\n")
 
@@ -91,9 +87,7 @@ def test_a_training_that_hangs_is_told(server: HealthServer) -> None:
 @pytest.mark.parametrize(
     ("path", "method", "status"), [("/", "GET", 404), ("/metrics", "POST", 405)]
 )
-def test_other_questions_are_none(
-    server: HealthServer, path: str, method: str, status: int
-) -> None:
+def test_other_questions_are_none(server, path, method, status):
     assert get(server, path, method)[0] == status
 
 
@@ -107,7 +101,7 @@ def samples(server: HealthServer) -> dict[tuple[str, str], float]:
     }
 
 
-def test_metrics_are_what_prometheus_reads(server: HealthServer) -> None:
+def test_metrics_are_what_prometheus_reads(server):
     server.tell(health_of())
     told = samples(server)
     assert told["p2pgan_round", ""] == 3
@@ -123,16 +117,14 @@ def test_metrics_are_what_prometheus_reads(server: HealthServer) -> None:
     assert ("p2pgan_saved_age_seconds", "") not in told, "it has not saved yet"
 
 
-def test_before_a_score_there_is_none(server: HealthServer) -> None:
+def test_before_a_score_there_is_none(server):
     server.tell(health_of(scores=None))
     assert ("p2pgan_fid", "") not in samples(server)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("slow", [READERS_MAX - 1, READERS_MAX])
-def test_a_few_may_dawdle_and_with_more_others_are_turned_away(
-    server: HealthServer, slow: int
-) -> None:
+def test_a_few_may_dawdle_and_with_more_others_are_turned_away(server, slow):
     """Callers are taken in their order, so all who dawdle have their places by then."""
     server.tell(health_of())
     place = ("127.0.0.1", int(server.url.rpartition(":")[2]))
@@ -147,9 +139,7 @@ def test_a_few_may_dawdle_and_with_more_others_are_turned_away(
 
 
 @pytest.mark.slow
-def test_who_says_a_byte_now_and_then_keeps_nobody_out_for_long(
-    server: HealthServer, clock: Clock, until: Callable[[Callable[[], Any]], Any]
-) -> None:
+def test_who_says_a_byte_now_and_then_keeps_nobody_out_for_long(server, clock, until):
     """The deadline is for a whole request: every byte would begin one of a single read anew."""
     server.tell(health_of())
     place = ("127.0.0.1", int(server.url.rpartition(":")[2]))
@@ -179,7 +169,7 @@ def answered(server: HealthServer) -> tuple[int, str] | None:
     return None
 
 
-def test_a_port_in_use_is_one_line(server: HealthServer) -> None:
+def test_a_port_in_use_is_one_line(server):
     with pytest.raises(TransportError, match="in use"):
         HealthServer(server.url.removeprefix("http://"))
 
@@ -192,7 +182,7 @@ def test_a_missing_way_is_named(server, is_one_way, status):
     assert get(server, "/healthz") == (200, "ok\n")
 
 
-def test_a_single_network_has_a_loss(server: HealthServer) -> None:
+def test_a_single_network_has_a_loss(server):
     server.tell(dataclasses.replace(health_of(), scorer="loss"))
     told = samples(server)
     assert told["p2pgan_loss", ""] == 9.5

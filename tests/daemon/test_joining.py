@@ -1,8 +1,6 @@
 """Coming to a run that is under way."""
 
-from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -15,7 +13,6 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import joining
 from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError, OverlayError, P2PGanError, TransportError
@@ -52,8 +49,6 @@ CONFIG = RunConfig(
     score=ScoreConfig(samples=20, every=0),
 )
 
-Until = Callable[[Callable[[], Any]], Any]
-
 
 def address(node: str) -> str:
     return f"tcp://10.0.0.{1 + int(node)}:5550"
@@ -72,7 +67,7 @@ def charter(*members: Member) -> Charter:
     )
 
 
-def test_who_comes_is_the_last_of_those_who_came() -> None:
+def test_who_comes_is_the_last_of_those_who_came():
     new = joining.newcomer(charter(Member(node="x", since=3, state="dead")), "y")
     assert (new.node, new.since) == ("y", 4)
     assert joining.grown(new).nodes == ("0", "1", "2", "3", "x", "y")
@@ -84,7 +79,7 @@ def test_a_newcomer_to_a_schedule_sends_at_random():
     assert len(schedule_of(joining.grown(new), 0).at(1)[4]) == 1
 
 
-def test_who_has_been_there_keeps_its_place() -> None:
+def test_who_has_been_there_keeps_its_place():
     gone = Member(node="x", since=3, state="dead", boot="former", address="tcp://10.0.0.9:1")
     new = joining.newcomer(charter(gone, Member(node="z", since=5)), "x")
     assert new.since == 3
@@ -92,7 +87,7 @@ def test_who_has_been_there_keeps_its_place() -> None:
     assert (back.since, joining.grown(back).nodes) == (0, ("0", "1", "2", "3"))
 
 
-def test_a_worker_is_joined_with_the_coordinator_alone(tmp_path: Path) -> None:
+def test_a_worker_is_joined_with_the_coordinator_alone(tmp_path):
     """The run's first workers are what all agree on: the newcomer is none of the experiment's
     nodes."""
     star = generate("complete", 3, np.random.default_rng(0)).with_hub("coordinator")
@@ -117,35 +112,35 @@ def test_a_worker_is_joined_with_the_coordinator_alone(tmp_path: Path) -> None:
     assert len(experiment.shards["y"]) == len(first.dataset.images) // 5
 
 
-def test_an_id_that_is_there_is_refused() -> None:
+def test_an_id_that_is_there_is_refused():
     with pytest.raises(ConfigError, match=r"--id.*another id"):
         joining.newcomer(charter(Member(node="1", boot="there")), "1")
 
 
-def test_who_has_no_name_gets_one() -> None:
+def test_who_has_no_name_gets_one():
     names = {joining.newcomer(charter(), None).node for _ in range(5)}
     assert len(names) > 1
 
 
-def test_what_is_of_one_machine_is_not_taken_over() -> None:
+def test_what_is_of_one_machine_is_not_taken_over():
     settings = joining.settings_of(charter())
     assert settings["iterations"] == 1_000_000
     assert not {"daemon", "overlay", "device", "membership"} & settings.keys()
 
 
-def test_an_overlay_that_is_none_is_refused() -> None:
+def test_an_overlay_that_is_none_is_refused():
     told = msgspec.structs.replace(charter(), overlay="[]")
     with pytest.raises(OverlayError, match="overlay of the run"):
         joining.newcomer(told, "x")
 
 
-def test_nobody_listens() -> None:
+def test_nobody_listens():
     port = free_port()
     with pytest.raises(TransportError, match="refused"):
         joining.ask(f"tcp://127.0.0.1:{port}", timeout_s=600)
 
 
-def test_nobody_answers() -> None:
+def test_nobody_answers():
     """Whoever listens there admits nobody."""
     silent = Transport("tcp://127.0.0.1:*", {})
     with pytest.raises(TransportError, match="no answer within"):
@@ -154,7 +149,7 @@ def test_nobody_answers() -> None:
 
 
 @pytest.fixture
-def family(tmp_path: Path, until: Until) -> Iterator[NodeProcesses]:
+def family(tmp_path, until):
     """Three daemons that train and have exchanged."""
     with gathered(CONFIG, tmp_path, tmp_path / "run", UpOptions()) as found:
         found.start()
@@ -170,9 +165,7 @@ def newcomer(member, run, out, *more):
 
 @pytest.mark.slow
 @pytest.mark.timeout(180)
-def test_a_node_comes_to_daemons_that_run(
-    family: NodeProcesses, tmp_path: Path, until: Until
-) -> None:
+def test_a_node_comes_to_daemons_that_run(family, tmp_path, until):
     """It is told of the run, given networks, and joined with others, who hear of it. They let it in
     since its key has been put beside theirs."""
     member = bodies(family.directory, NodeStarted)[0].address
@@ -198,7 +191,7 @@ def test_a_node_comes_to_daemons_that_run(
 
 @pytest.mark.slow
 @pytest.mark.timeout(180)
-def test_a_node_comes_to_daemons_with_partial_views(tmp_path: Path, until: Until) -> None:
+def test_a_node_comes_to_daemons_with_partial_views(tmp_path, until):
     """It learns from its contact that views are partial, meets the others by walks, and is missed
     when it dies."""
     config = msgspec.structs.replace(CONFIG, membership=MembershipConfig(views="partial"))
@@ -218,9 +211,7 @@ def test_a_node_comes_to_daemons_with_partial_views(tmp_path: Path, until: Until
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_worker_comes_to_a_coordinator_that_runs(
-    tmp_path: Path, until: Until, algorithm: str
-) -> None:
+def test_a_worker_comes_to_a_coordinator_that_runs(tmp_path, until, algorithm):
     """It brings images of its own, as the others do, and has a part in what comes of the run."""
     sites = write_sites(tmp_path / "sites")
     config = msgspec.structs.replace(

@@ -1,10 +1,8 @@
 """What a daemon writes to its log, and what it prints."""
 
 import random
-from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
-from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
@@ -36,7 +34,7 @@ class Written:
 
 
 @pytest.fixture
-def log(tmp_path: Path) -> Callable[[Written], tuple[Log, list[str]]]:
+def log(tmp_path):
     def make(writer: Written) -> tuple[Log, list[str]]:
         said: list[str] = []
         return Log(writer, RunDirectory(tmp_path), said.append), said  # type: ignore[arg-type]
@@ -59,9 +57,7 @@ def log(tmp_path: Path) -> Callable[[Written], tuple[Log, list[str]]]:
         ("node_stopped", {"reason": "finished", "iterations": 4, "rounds": 2}, None),
     ],
 )
-def test_records_are_written_as_bodies_and_some_are_shown(
-    log: Any, kind: str, fields: dict[str, Any], line: str | None
-) -> None:
+def test_records_are_written_as_bodies_and_some_are_shown(log, kind, fields, line):
     writer = Written()
     write, said = log(writer)
     write(Record(kind=kind, fields=fields, clock=8))
@@ -73,7 +69,7 @@ def test_records_are_written_as_bodies_and_some_are_shown(
     assert line is None or line in said[0]
 
 
-def test_what_is_saved_in_every_round_is_told_once(log: Any) -> None:
+def test_what_is_saved_in_every_round_is_told_once(log):
     write, said = log(Written())
     for iterations in (2, 4):
         fields = {"path": f"nodes/a/{iterations}", "iterations": iterations}
@@ -84,7 +80,7 @@ def test_what_is_saved_in_every_round_is_told_once(log: Any) -> None:
 
 
 @pytest.mark.parametrize("seed", range(50))
-def test_saved_is_said_only_of_the_node_s_last_state(log: Any, seed: int) -> None:
+def test_saved_is_said_only_of_the_node_s_last_state(log, seed):
     rng, (write, said) = random.Random(seed), log(Written())
     iterations, on_disk = 0, None
     for step in rng.choices(["train", "save", "fail"], k=rng.randrange(1, 6)):
@@ -114,8 +110,8 @@ def test_saved_is_said_only_of_the_node_s_last_state(log: Any, seed: int) -> Non
     ],
 )
 def test_the_detour_to_a_site_that_dials_out_is_no_news(
-    tmp_path: Path, callers: list[str], outward: str, inward: str, is_told: bool
-) -> None:
+    tmp_path, callers, outward, inward, is_told
+):
     said: list[str] = []
     write = Log(Written(), RunDirectory(tmp_path), said.append, callers)
     fields = {"peer": "b", "outward": outward, "inward": inward}
@@ -140,7 +136,7 @@ def test_a_slow_disk_gets_a_bounded_share_of_the_loop_s_time(log, monkeypatch, w
     assert all(waits) == (write_s < 0.001), "a healthy disk has each record before the send"
 
 
-def test_scores_that_are_not_finite_can_be_shown(log: Any) -> None:
+def test_scores_that_are_not_finite_can_be_shown(log):
     write, said = log(Written())
     nan = float("nan")
     fields = {"round": 1, "iterations": 2, "fid": nan, "ms": nan, "samples": 9}
@@ -148,7 +144,7 @@ def test_scores_that_are_not_finite_can_be_shown(log: Any) -> None:
     assert "diverged" in said[0]
 
 
-def test_a_full_disk_is_a_warning_not_the_end(log: Any) -> None:
+def test_a_full_disk_is_a_warning_not_the_end(log):
     write, said = log(Written(fails=True))
     write(Record(kind="peer_joined", fields={"peer": "1"}, clock=1))
     assert said[0].startswith("warning: expected room")

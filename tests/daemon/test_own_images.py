@@ -3,9 +3,7 @@
 import json
 import socket
 import threading
-from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -66,7 +64,7 @@ class Wiretap:
 
 
 @pytest.fixture
-def taps() -> Iterator[dict[str, Wiretap]]:
+def taps():
     ports = free_ports(len(NODES))
     made = {node: Wiretap(port) for node, port in zip(NODES, ports, strict=True)}
     yield made
@@ -74,7 +72,7 @@ def taps() -> Iterator[dict[str, Wiretap]]:
         tap.close()
 
 
-def test_nothing_of_the_images_is_heard_or_logged(tmp_path: Path, taps: dict[str, Wiretap]) -> None:
+def test_nothing_of_the_images_is_heard_or_logged(tmp_path, taps):
     """Each node in a folder of its own, as on two machines; others hear networks alone."""
     sites = write_sites(tmp_path / "hidden-place", {"a": (0, 1), "b": (2,)}, count=60)
     rows = [{"id": node, "address": f"tcp://127.0.0.1:{taps[node].port}"} for node in NODES]

@@ -52,7 +52,7 @@ def logged(tmp_path: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in lines]
 
 
-def test_a_node_runs_logs_scores_and_saves(tmp_path: Path) -> None:
+def test_a_node_runs_logs_scores_and_saves(tmp_path):
     experiment = experiment_of(tmp_path)
     said: list[str] = []
     before = signal.getsignal(signal.SIGINT)
@@ -82,9 +82,7 @@ def test_a_node_runs_logs_scores_and_saves(tmp_path: Path) -> None:
     ],
 )
 @pytest.mark.usefixtures("said_in_the_loop")
-def test_signals(
-    tmp_path: Path, signals: list[signal.Signals], status: int, reason: str, is_saved: bool
-) -> None:
+def test_signals(tmp_path, signals, status, reason, is_saved):
     """The first stops in good order; an interrupt after that at once."""
     every = ScoreConfig(samples=20, every=1)
     experiment = experiment_of(tmp_path, iterations=10**8, score=every)
@@ -102,7 +100,7 @@ def test_signals(
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("said_in_the_loop")
-def test_systemd_and_whoever_asks_are_told_how_the_node_is(tmp_path: Path) -> None:
+def test_systemd_and_whoever_asks_are_told_how_the_node_is(tmp_path):
     """From the first word to the last; the metrics are those of this node."""
     daemon = msgspec.structs.replace(CONFIG.daemon, http="0")
     experiment = experiment_of(tmp_path, iterations=60, daemon=daemon)
@@ -132,9 +130,7 @@ def test_systemd_and_whoever_asks_are_told_how_the_node_is(tmp_path: Path) -> No
         urllib.request.urlopen(f"{urls[0]}/healthz", timeout=30)
 
 
-def test_a_fault_in_the_work_is_told_with_its_traceback(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_fault_in_the_work_is_told_with_its_traceback(tmp_path, monkeypatch):
     def broken(self: object, iterations: int) -> tuple[float, float]:
         raise ZeroDivisionError("in the middle")
 
@@ -147,9 +143,7 @@ def test_a_fault_in_the_work_is_told_with_its_traceback(
     assert logged(tmp_path)[-1]["reason"] == "failed"
 
 
-def test_an_error_of_ours_in_the_work_stays_what_it_is(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_error_of_ours_in_the_work_stays_what_it_is(tmp_path, monkeypatch):
     def full(self: object, state: bytes) -> Path:
         del state
         raise RecordError(expected="room", got="none", at="disk")
@@ -162,9 +156,7 @@ def test_an_error_of_ours_in_the_work_stays_what_it_is(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("failures", [1, 3, 6])
-def test_a_full_disk_ends_a_run_only_at_its_end(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failures: int
-) -> None:
+def test_a_full_disk_ends_a_run_only_at_its_end(tmp_path, monkeypatch, failures):
     """Two checkpoints amid three rounds, and the last one, which is tried four times."""
     left = [failures]
     save = CohortWork.save
@@ -206,7 +198,7 @@ def test_a_full_disk_fails_a_finished_node_only_if_it_trains_again(tmp_path, mon
         assert process.run_node(again, lambda line: None, experiment) == SUCCEEDED
 
 
-def test_an_address_in_use_leaves_no_log(tmp_path: Path) -> None:
+def test_an_address_in_use_leaves_no_log(tmp_path):
     experiment = experiment_of(tmp_path)
     used = Transport("tcp://127.0.0.1:*", {})
     plan = plan_of(experiment, tmp_path, address=used.address)
@@ -216,7 +208,7 @@ def test_an_address_in_use_leaves_no_log(tmp_path: Path) -> None:
     assert not RunDirectory(tmp_path).node_events("0").exists()
 
 
-def test_who_is_there_already_is_not_started_beside_itself(tmp_path: Path) -> None:
+def test_who_is_there_already_is_not_started_beside_itself(tmp_path):
     """Whoever comes second has no other address that is in use, and touches nothing."""
     experiment = experiment_of(tmp_path)
     plan = plan_of(experiment, tmp_path)
@@ -229,7 +221,7 @@ def test_who_is_there_already_is_not_started_beside_itself(tmp_path: Path) -> No
     assert process.run_node(plan, lambda line: None, experiment) == SUCCEEDED
 
 
-def test_a_listener_that_is_gone_does_not_stop_the_node(tmp_path: Path) -> None:
+def test_a_listener_that_is_gone_does_not_stop_the_node(tmp_path):
     """As when the terminal is closed, or the disk with the node's words is full."""
 
     def gone(line: str) -> None:
@@ -260,14 +252,14 @@ process.leave_process(130)
 
 
 @pytest.mark.slow
-def test_a_training_thread_that_is_left_behind_does_not_spoil_the_exit_status() -> None:
+def test_a_training_thread_that_is_left_behind_does_not_spoil_the_exit_status():
     done = subprocess.run([sys.executable, "-c", ABORTED], capture_output=True, timeout=120)
     assert (done.returncode, done.stderr) == (130, b"")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("node", ["coordinator", "0"])
-def test_who_has_no_checkpoint_begins_anew_in_its_log(tmp_path, closed_address, node) -> None:
+def test_who_has_no_checkpoint_begins_anew_in_its_log(tmp_path, closed_address, node):
     """As after a kill in the first round; a worker keeps nothing at any time. Both start without
     the others, and give up soon."""
     experiment = experiment_of(
@@ -295,9 +287,7 @@ def test_who_has_no_checkpoint_begins_anew_in_its_log(tmp_path, closed_address, 
     assert sum("no checkpoint" in line for line in said) == (node == "coordinator")
 
 
-def test_a_full_disk_keeps_nobody_from_starting_again(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_full_disk_keeps_nobody_from_starting_again(tmp_path, monkeypatch):
     """A limit on file sizes, up to the first scores, stands for the disk."""
     experiment = experiment_of(tmp_path)
     plan = plan_of(experiment, tmp_path)
@@ -328,7 +318,7 @@ def test_a_full_disk_keeps_nobody_from_starting_again(
 
 
 @pytest.mark.slow
-def test_a_worker_without_its_coordinator_gives_up(tmp_path, closed_address) -> None:
+def test_a_worker_without_its_coordinator_gives_up(tmp_path, closed_address):
     """After `coordinator.wait_s`; it has saved, and its user is told what to do."""
     limits = CoordinatorConfig(wait_s=0.3)
     experiment = experiment_of(tmp_path, algorithm="fl-gan", coordinator=limits)
@@ -343,7 +333,7 @@ def test_a_worker_without_its_coordinator_gives_up(tmp_path, closed_address) -> 
     assert kinds[-3:] == ["checkpoint_saved", "run_outcome", "node_stopped"]
 
 
-def test_every_start_has_a_secret_of_its_own() -> None:
+def test_every_start_has_a_secret_of_its_own():
     """Noise that follows from the run's seed could be taken away by anybody in the run."""
     plain = prepare(CONFIG, Path())
     assert process.with_secret(plain) is plain

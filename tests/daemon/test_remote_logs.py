@@ -34,7 +34,7 @@ def whole(lends: LogServer, begin: int = 0) -> bytes:
 
 
 @pytest.fixture
-def log(tmp_path: Path) -> Path:
+def log(tmp_path):
     """One that compresses badly, with a line longer than an answer."""
     numbers = random.Random(1)
     lines = [numbers.randbytes(400).hex() for _ in range(200)]
@@ -43,11 +43,11 @@ def log(tmp_path: Path) -> Path:
     return path
 
 
-def test_the_parts_make_the_whole(log: Path) -> None:
+def test_the_parts_make_the_whole(log):
     assert whole(librarian(log)) == log.read_bytes()
 
 
-def test_a_reader_may_ask_again_and_others_go_their_own_way(log: Path) -> None:
+def test_a_reader_may_ask_again_and_others_go_their_own_way(log):
     lends, text = librarian(log), log.read_bytes()
     for begin in (0, 0, 70_000, 5, 70_000, 0, len(text) - 3):
         at, data = lends.part(begin)
@@ -56,7 +56,7 @@ def test_a_reader_may_ask_again_and_others_go_their_own_way(log: Path) -> None:
     assert whole(lends, 70_000) == text[70_000:]
 
 
-def test_a_half_written_line_waits_for_its_end(log: Path) -> None:
+def test_a_half_written_line_waits_for_its_end(log):
     lends, text = librarian(log), log.read_bytes()
     with log.open("ab") as file:
         file.write(b"half")
@@ -66,13 +66,13 @@ def test_a_half_written_line_waits_for_its_end(log: Path) -> None:
     assert whole(lends, len(text)) == b"half a line\n"
 
 
-def test_a_log_that_ends_before_says_where(log: Path) -> None:
+def test_a_log_that_ends_before_says_where(log):
     size = log.stat().st_size
     assert librarian(log).part(size + 7) == (size, b"")
     assert librarian(log.with_name("none")).part(0) == (0, b"")
 
 
-def test_many_readers_cost_no_more_than_some(log: Path) -> None:
+def test_many_readers_cost_no_more_than_some(log):
     lends = librarian(log)
     for begin in range(0, 200_000, 5_000):
         lends.part(begin)
@@ -91,9 +91,7 @@ def test_many_readers_cost_no_more_than_some(log: Path) -> None:
         (("*",), None, True),
     ],
 )
-def test_only_who_is_meant_to_reads(
-    log: Path, readers: tuple[str, ...], caller: str | None, may_read: bool
-) -> None:
+def test_only_who_is_meant_to_reads(log, readers, caller, may_read):
     woken = threading.Event()
     lends = librarian(log, *readers, woken=woken)
     lends.ask(b"route", caller, ReadLog(clock=0, begin=0))
@@ -150,7 +148,7 @@ def _nobody(address: str) -> P2PGanError:
 
 
 @pytest.fixture
-def elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Elsewhere:
+def elsewhere(tmp_path, monkeypatch):
     there = tmp_path / "there"
     there.mkdir()
     nodes = Elsewhere(there)
@@ -166,31 +164,27 @@ def copied(out: Path, *addresses: str, told: list[str] | None = None) -> dict[st
     return {path.parent.name: path.read_text() for path in directory.event_files()}
 
 
-def test_one_member_leads_to_all(elsewhere: Elsewhere, tmp_path: Path) -> None:
+def test_one_member_leads_to_all(elsewhere, tmp_path):
     found = copied(tmp_path / "copy")
     assert found == {log.parent.name: log.read_text() for log in elsewhere.logs.values()}
     assert (tmp_path / "copy" / "overlay.json").read_text() == OVERLAY
     assert 'name = "demo"' in (tmp_path / "copy" / "run.toml").read_text()
 
 
-def test_a_copy_goes_on_where_it_ended(elsewhere: Elsewhere, tmp_path: Path) -> None:
+def test_a_copy_goes_on_where_it_ended(elsewhere, tmp_path):
     copied(tmp_path / "copy")
     with elsewhere.logs["tcp://b:1"].open("a") as file:
         file.write("more\n")
     assert copied(tmp_path / "copy")["b"] == elsewhere.logs["tcp://b:1"].read_text()
 
 
-def test_without_a_word_of_the_others_those_named_are_copied(
-    elsewhere: Elsewhere, tmp_path: Path
-) -> None:
+def test_without_a_word_of_the_others_those_named_are_copied(elsewhere, tmp_path):
     elsewhere.tells = False
     assert copied(tmp_path / "one").keys() == {"a"}
     assert copied(tmp_path / "both", *elsewhere.logs).keys() == {"a", "b"}
 
 
-def test_who_is_not_there_is_told_of_unless_it_was_named(
-    elsewhere: Elsewhere, tmp_path: Path
-) -> None:
+def test_who_is_not_there_is_told_of_unless_it_was_named(elsewhere, tmp_path):
     del elsewhere.answers["tcp://b:1"]
     told: list[str] = []
     assert copied(tmp_path / "copy", told=told).keys() == {"a"}
@@ -199,7 +193,7 @@ def test_who_is_not_there_is_told_of_unless_it_was_named(
         copied(tmp_path / "other", *elsewhere.logs)
 
 
-def test_a_folder_with_other_things_is_left_alone(elsewhere: Elsewhere, tmp_path: Path) -> None:
+def test_a_folder_with_other_things_is_left_alone(elsewhere, tmp_path):
     """A node of this machine may write there."""
     with pytest.raises(RecordError, match="holds other files"):
         copied(tmp_path / "there")
@@ -221,7 +215,7 @@ def part(**fields: Any) -> LogPart:
     ],
     ids=["refusal", "rubbish", "bomb", "cut", "path"],
 )
-def test_a_member_may_say_anything(elsewhere: Elsewhere, tmp_path: Path, answer: Message) -> None:
+def test_a_member_may_say_anything(elsewhere, tmp_path, answer):
     elsewhere.answers["tcp://a:1"] = lambda _: answer
     with pytest.raises((RemoteProtocolError, RecordError)):
         copied(tmp_path / "copy")
@@ -229,7 +223,7 @@ def test_a_member_may_say_anything(elsewhere: Elsewhere, tmp_path: Path, answer:
     assert not (tmp_path / "x").exists()
 
 
-def test_a_member_speaks_for_itself_alone(elsewhere: Elsewhere, tmp_path: Path) -> None:
+def test_a_member_speaks_for_itself_alone(elsewhere, tmp_path):
     lines = zlib.compress(b"made up")
     elsewhere.answers["tcp://b:1"] = lambda _: part(node="a", data=lines)
     told: list[str] = []
@@ -237,7 +231,7 @@ def test_a_member_speaks_for_itself_alone(elsewhere: Elsewhere, tmp_path: Path) 
     assert "claims to be `a`" in told[0]
 
 
-def test_who_is_read_twice_at_a_time_is_copied_once(elsewhere: Elsewhere, tmp_path: Path) -> None:
+def test_who_is_read_twice_at_a_time_is_copied_once(elsewhere, tmp_path):
     """By another name of its machine, say, or by another process."""
     alone, is_nested = elsewhere.answers["tcp://a:1"], False
 
@@ -254,7 +248,7 @@ def test_who_is_read_twice_at_a_time_is_copied_once(elsewhere: Elsewhere, tmp_pa
     assert is_nested
 
 
-def test_a_log_that_began_anew_is_no_continuation(elsewhere: Elsewhere, tmp_path: Path) -> None:
+def test_a_log_that_began_anew_is_no_continuation(elsewhere, tmp_path):
     copied(tmp_path / "copy")
     elsewhere.logs["tcp://a:1"].write_text("{}\n")
     elsewhere.answers["tcp://a:1"] = elsewhere._lending(elsewhere.logs["tcp://a:1"])

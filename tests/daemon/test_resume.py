@@ -56,9 +56,7 @@ def stopped_after(plan: process.Launch, experiment: Experiment, scores: int) -> 
 @pytest.mark.parametrize(
     "algorithm", ["standalone", "gossip", "gosgd", "push-sum", "ad-psgd", "gossip-samples"]
 )
-def test_a_run_that_was_stopped_twice_ends_as_one_that_was_not(
-    tmp_path: Path, closed_address, algorithm: str
-) -> None:
+def test_a_run_that_was_stopped_twice_ends_as_one_that_was_not(tmp_path, closed_address, algorithm):
     """A node whose neighbor never comes; its draws, weight and streams are what it goes on with."""
     paths = [tmp_path / name for name in ("whole", "cut")]
     for path in paths:
@@ -82,7 +80,7 @@ def test_a_run_that_was_stopped_twice_ends_as_one_that_was_not(
 
 
 @pytest.mark.always
-def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path: Path) -> None:
+def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path):
     daemon = DaemonConfig(wait_s=0.0, checkpoint_every=1)
     experiment = experiment_of(tmp_path, daemon=daemon)
     plan = plan_of(experiment, tmp_path)
@@ -102,7 +100,7 @@ def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path: Path
     assert not list(path.parent.glob(".*"))
 
 
-def test_time_saves_as_well(tmp_path: Path) -> None:
+def test_time_saves_as_well(tmp_path):
     daemon = DaemonConfig(wait_s=0.0, checkpoint_s=1e-6)
     experiment = experiment_of(tmp_path, daemon=daemon)
     assert process.run_node(plan_of(experiment, tmp_path), lambda line: None, experiment) == 0
@@ -112,9 +110,7 @@ def test_time_saves_as_well(tmp_path: Path) -> None:
     ]
 
 
-def test_a_disk_that_fails_for_a_while_is_borne(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_disk_that_fails_for_a_while_is_borne(tmp_path, monkeypatch):
     left = [2]
     fsync = os.fsync
 

@@ -1,7 +1,5 @@
 """A key that is taken away while a run goes on."""
 
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -41,9 +39,7 @@ def status(directory: RunDirectory, node: str) -> control.StatusAnswer:
 
 
 @pytest.mark.timeout(180)
-def test_a_node_that_belongs_no_more_is_cut_and_the_others_go_on(
-    tmp_path: Path, until: Callable[[Callable[[], Any]], Any]
-) -> None:
+def test_a_node_that_belongs_no_more_is_cut_and_the_others_go_on(tmp_path, until):
     with gathered(CONFIG, tmp_path, tmp_path / "run", UpOptions()) as family:
         run = family.directory
         family.start()

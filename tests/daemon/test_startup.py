@@ -2,7 +2,6 @@
 
 import dataclasses
 import pickle
-from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -15,7 +14,7 @@ from p2pgan.protocol.messages import Member
 from tests.daemon.plans import addressed, experiment_of, plan_of
 
 
-def test_a_neighbor_without_an_address_is_named(tmp_path: Path) -> None:
+def test_a_neighbor_without_an_address_is_named(tmp_path):
     experiment = experiment_of(tmp_path, algorithm="gossip")
     for address, missing in ((None, "`0`"), ("tcp://127.0.0.1:*", "`1`")):
         with pytest.raises(ConfigError, match=missing):
@@ -24,7 +23,7 @@ def test_a_neighbor_without_an_address_is_named(tmp_path: Path) -> None:
         process.run_node(plan_of(experiment, tmp_path), lambda line: None, experiment)
 
 
-def test_without_its_address_a_coordinator_cannot_be_found(tmp_path: Path) -> None:
+def test_without_its_address_a_coordinator_cannot_be_found(tmp_path):
     """A family has no coordinator; the hint says how a file with one is made."""
     experiment = experiment_of(tmp_path, algorithm="md-gan")
     overlay = roles.whole_overlay(experiment)
@@ -34,7 +33,7 @@ def test_without_its_address_a_coordinator_cannot_be_found(tmp_path: Path) -> No
     assert "node `coordinator`" in caught.value.message
 
 
-def test_the_overlay_s_file_says_where_the_coordinator_is(tmp_path: Path) -> None:
+def test_the_overlay_s_file_says_where_the_coordinator_is(tmp_path):
     star = experiment_of(tmp_path).overlay.with_hub("coordinator")
     star = star.with_addresses(
         {node: f"tcp://127.0.0.1:{5550 + i}" for i, node in enumerate(star.nodes)}
@@ -49,7 +48,7 @@ def test_the_overlay_s_file_says_where_the_coordinator_is(tmp_path: Path) -> Non
         startup.check_addresses(experiment, overlay, node, None)
 
 
-def test_plans_are_plain_data(tmp_path: Path) -> None:
+def test_plans_are_plain_data(tmp_path):
 
     plan = plan_of(experiment_of(tmp_path), tmp_path)
     assert pickle.loads(pickle.dumps(plan)) == plan  # noqa: S301

@@ -4,7 +4,6 @@ import mmap
 import platform
 import threading
 import time
-from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,22 +15,20 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 
-Until = Callable[[Callable[[], Any]], Any]
-
 
 @pytest.fixture
-def work(tiny_work: Callable[..., Any]) -> Any:
+def work(tiny_work):
     return tiny_work(1.0)
 
 
 @pytest.fixture
-def trainer(work: Any) -> Iterator[Trainer]:
+def trainer(work):
     made = Trainer(lambda: work, lambda: None)
     yield made
     made.close(30.0)
 
 
-def test_every_job_comes_back_as_an_event(trainer: Trainer, until: Until) -> None:
+def test_every_job_comes_back_as_an_event(trainer, until):
     for job in (do.Train(iterations=9), do.Mix(arrivals=()), do.Score(), do.Save()):
         trainer.give(job)
     events: list[ev.Event] = []
@@ -49,7 +46,7 @@ def test_every_job_comes_back_as_an_event(trainer: Trainer, until: Until) -> Non
     assert saved == ev.SavingDone(path="checkpoint.safetensors")
 
 
-def test_a_pair_is_judged_and_adopted(trainer: Trainer, work: Any, until: Until) -> None:
+def test_a_pair_is_judged_and_adopted(trainer, work, until):
     data = np.arange(3500, dtype="<f4").tobytes()
     pair = Arrival(peer="b", exchange="b.1", nets=("G", "D"), round=1, data=data, origin="b")
     trainer.give(do.Judge(arrival=pair))
@@ -65,16 +62,14 @@ def test_a_pair_is_judged_and_adopted(trainer: Trainer, work: Any, until: Until)
     assert work.vectors["D"].tolist() == list(range(3000, 3500))
 
 
-def test_what_is_sent_after_mixing_is_what_was_mixed(
-    trainer: Trainer, work: Any, until: Until
-) -> None:
+def test_what_is_sent_after_mixing_is_what_was_mixed(trainer, work, until):
     work.vectors["G"][:] = 2.0
     trainer.give(do.Mix(arrivals=()))
     (done,) = until(trainer.outcomes)
     assert done.snapshot["G"] == b"\x00\x00\x00\x40" * 3000
 
 
-def test_the_snapshot_is_of_the_end_of_training(trainer: Trainer, work: Any, until: Until) -> None:
+def test_the_snapshot_is_of_the_end_of_training(trainer, work, until):
     """It is a copy: what mixing does afterwards does not reach what is being sent."""
     trainer.give(do.Train(iterations=1))
     (done,) = until(trainer.outcomes)
@@ -82,7 +77,7 @@ def test_the_snapshot_is_of_the_end_of_training(trainer: Trainer, work: Any, unt
     assert done.snapshot["G"] == b"\x00\x00\x80\x3f" * 3000
 
 
-def test_the_outcome_wakes_the_loop(work: Any) -> None:
+def test_the_outcome_wakes_the_loop(work):
     awake = threading.Event()
     trainer = Trainer(lambda: work, awake.set)
     trainer.give(do.Score())
@@ -91,7 +86,7 @@ def test_the_outcome_wakes_the_loop(work: Any) -> None:
     trainer.close(30.0)
 
 
-def test_a_stop_ends_training_after_a_slice(trainer: Trainer, work: Any, until: Until) -> None:
+def test_a_stop_ends_training_after_a_slice(trainer, work, until):
     begun = threading.Event()
     go_on = threading.Event()
 
@@ -109,16 +104,14 @@ def test_a_stop_ends_training_after_a_slice(trainer: Trainer, work: Any, until: 
     assert done.event.iterations == work.iterations
 
 
-def test_a_stop_does_not_touch_the_next_job(trainer: Trainer, until: Until) -> None:
+def test_a_stop_does_not_touch_the_next_job(trainer, until):
     trainer.stop_training()
     trainer.give(do.Train(iterations=50))
     (done,) = until(trainer.outcomes)
     assert done.event.iterations == 50
 
 
-def test_slices_follow_from_how_long_they_take(
-    trainer: Trainer, work: Any, monkeypatch: pytest.MonkeyPatch, until: Until
-) -> None:
+def test_slices_follow_from_how_long_they_take(trainer, work, monkeypatch, until):
     """A clock that jumps by 10 ms an iteration: slices grow to about `SLICE_S` and no further."""
     now = [0.0]
     monkeypatch.setattr(time, "monotonic", lambda: now[0])
@@ -139,7 +132,7 @@ def test_slices_follow_from_how_long_they_take(
     assert work.slices[0] == 4
 
 
-def test_a_failure_reaches_the_loop(trainer: Trainer, work: Any, until: Until) -> None:
+def test_a_failure_reaches_the_loop(trainer, work, until):
     def gate() -> None:
         raise MemoryError("not enough\nof it")
 
@@ -150,7 +143,7 @@ def test_a_failure_reaches_the_loop(trainer: Trainer, work: Any, until: Until) -
     assert "run out of memory" in str(done.error)
 
 
-def test_networks_that_cannot_be_built_reach_the_loop(until: Until) -> None:
+def test_networks_that_cannot_be_built_reach_the_loop(until):
     def make() -> Any:
         raise RuntimeError("no such device")
 
@@ -187,9 +180,7 @@ def stalls(trainer: Trainer, clock: Clock, turns: int) -> bool:
         (do.Train(iterations=1), do.Score(), OTHER_WORK),
     ],
 )
-def test_a_thread_that_gives_no_sign_has_stalled(
-    work: Any, monkeypatch: pytest.MonkeyPatch, first: Any, job: Any, patience: int
-) -> None:
+def test_a_thread_that_gives_no_sign_has_stalled(work, monkeypatch, first, job, patience):
     """Idle threads have nothing to give a sign of; the first slice and other work take longer."""
     clock = Clock()
     monkeypatch.setattr(time, "monotonic", clock)
@@ -236,9 +227,7 @@ def building(work: Any) -> tuple[Trainer, threading.Event]:
     return trainer, go_on
 
 
-def test_a_process_that_was_stopped_has_not_stalled(
-    work: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_process_that_was_stopped_has_not_stalled(work, monkeypatch):
     """As with SIGSTOP, or a laptop that sleeps: the loop did not turn either."""
     clock = Clock()
     monkeypatch.setattr(time, "monotonic", clock)
@@ -252,9 +241,7 @@ def test_a_process_that_was_stopped_has_not_stalled(
     trainer.close(30.0)
 
 
-def test_the_networks_take_longer_to_build_than_a_slice_to_train(
-    work: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_networks_take_longer_to_build_than_a_slice_to_train(work, monkeypatch):
     clock = Clock()
     monkeypatch.setattr(time, "monotonic", clock)
     trainer, go_on = building(work)
@@ -264,7 +251,7 @@ def test_the_networks_take_longer_to_build_than_a_slice_to_train(
 
 
 @pytest.mark.parametrize("took_s", [0.01, 0.3, 0.6, 100.0])
-def test_a_slice_fills_both_lanes_of_a_site_model(work: Any, took_s: float) -> None:
+def test_a_slice_fills_both_lanes_of_a_site_model(work, took_s):
     trainer = Trainer(lambda: work, lambda: None, together=2)
     trainer.close(30.0)
     for count in range(1, 9):

@@ -4,8 +4,6 @@ import dataclasses
 import os
 import secrets
 import socket
-from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
@@ -14,19 +12,19 @@ from p2pgan.errors import ConfigError
 from tests.daemon.statistics import health_of
 
 
-def test_http_is_off_unless_wanted() -> None:
+def test_http_is_off_unless_wanted():
     said: list[str] = []
     with watchers("", {}, said.append) as told:
         assert told == []
     assert said == []
 
 
-def test_systemd_watches_where_it_listens(tmp_path) -> None:
+def test_systemd_watches_where_it_listens(tmp_path):
     with watchers("", {"NOTIFY_SOCKET": str(tmp_path / "notify")}, print) as told:
         assert len(told) == 1
 
 
-def test_where_it_answers_is_said() -> None:
+def test_where_it_answers_is_said():
     said: list[str] = []
     with watchers("0", {}, said.append) as told:
         for watcher in told:
@@ -35,7 +33,7 @@ def test_where_it_answers_is_said() -> None:
     assert "http://127.0.0.1:" in line
 
 
-def test_an_address_that_is_none_is_refused() -> None:
+def test_an_address_that_is_none_is_refused():
     with pytest.raises(ConfigError), watchers("here", {}, print):
         pass
 
@@ -60,7 +58,7 @@ class Systemd:
 
 
 @pytest.fixture(params=["file", "abstract"])
-def systemd(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Systemd]:
+def systemd(request, tmp_path):
     is_file = request.param == "file"
     made = Systemd(str(tmp_path / "notify") if is_file else f"@p2pgan-{secrets.token_hex(8)}")
     yield made
@@ -68,14 +66,14 @@ def systemd(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Systemd]
 
 
 @pytest.fixture
-def notifier(systemd: Systemd) -> Callable[..., Notifier]:
+def notifier(systemd):
     def make(**variables: str) -> Notifier:
         return Notifier({**systemd.variables, **variables})
 
     return make
 
 
-def test_a_life(systemd: Systemd, notifier: Callable[..., Notifier]) -> None:
+def test_a_life(systemd, notifier):
     """Ready once, a status when there is news, and no `STOPPING`, which would set a deadline."""
     told = notifier()
     status = "round 3, 60 of 100 iterations, 1 of 2 peers"
@@ -91,9 +89,7 @@ def test_a_life(systemd: Systemd, notifier: Callable[..., Notifier]) -> None:
 
 
 @pytest.mark.parametrize("owner", [False, True], ids=["unnamed", "named"])
-def test_the_watchdog_is_fed_at_half_its_time_while_all_is_well(
-    systemd: Systemd, notifier: Callable[..., Notifier], owner: bool
-) -> None:
+def test_the_watchdog_is_fed_at_half_its_time_while_all_is_well(systemd, notifier, owner):
     told = notifier(
         WATCHDOG_USEC="20000000", **({"WATCHDOG_PID": str(os.getpid())} if owner else {})
     )
@@ -114,14 +110,12 @@ def test_the_watchdog_is_fed_at_half_its_time_while_all_is_well(
         {"WATCHDOG_USEC": "soon"},
     ],
 )
-def test_nobody_else_s_watchdog_is_fed(
-    systemd: Systemd, notifier: Callable[..., Notifier], variables: dict[str, str]
-) -> None:
+def test_nobody_else_s_watchdog_is_fed(systemd, notifier, variables):
     notifier(**variables).tell(health_of())
     assert "WATCHDOG=1" not in systemd.heard()[0]
 
 
-def test_without_systemd_nobody_is_told(systemd: Systemd) -> None:
+def test_without_systemd_nobody_is_told(systemd):
     gone = Notifier({"NOTIFY_SOCKET": "/nowhere/at/all"})
     gone.tell(health_of())
     assert systemd.heard() == []

@@ -37,17 +37,17 @@ def unbounded(kind: inspect.Type, at: str) -> Iterator[str]:
             yield f"{at}: {kind}"
 
 
-def test_every_field_of_every_message_is_bounded() -> None:
+def test_every_field_of_every_message_is_bounded():
     assert list(unbounded(inspect.type_info(Message), "message")) == []
 
 
-def test_what_a_newcomer_is_told_is_bounded_as_a_whole() -> None:
+def test_what_a_newcomer_is_told_is_bounded_as_a_whole():
     """Its texts are as long as they like, within `MAX_CHARTER_BYTES`."""
     found = list(unbounded(inspect.type_info(Charter), "charter"))
     assert found == ["charter.config", "charter.overlay"]
 
 
-def test_a_field_without_a_bound_is_seen() -> None:
+def test_a_field_without_a_bound_is_seen():
     class Careless(msgspec.Struct):
         text: str
         parts: tuple[bytes, ...]

@@ -20,7 +20,7 @@ QUERIES = re.findall(r"^```sql\n(.*?)^```", GUIDE.read_text("utf-8"), re.MULTILI
 
 
 @pytest.fixture
-def demo(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def demo(tmp_path, monkeypatch):
     """A run and its tables, where the guide has them: a vector from `a` to `b` in 2 s."""
     monkeypatch.chdir(tmp_path)
     run = RunDirectory.create(Path("runs/demo"), name="demo")
@@ -41,7 +41,7 @@ def demo(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("demo")
-def test_the_queries_of_the_guide_find_the_vector() -> None:
+def test_the_queries_of_the_guide_find_the_vector():
     with duckdb.connect() as database:
         found = [database.execute(query).fetchall() for query in QUERIES]
     assert found == [[("a", "b", 1, timedelta(seconds=2))]]

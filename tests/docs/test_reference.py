@@ -16,18 +16,18 @@ REFERENCE = ROOT / "docs" / "reference"
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", tool.PAGES)
-def test_the_page_is_up_to_date(name: str) -> None:
+def test_the_page_is_up_to_date(name):
     """If not: `python tools/make_reference.py`."""
     assert (REFERENCE / name).read_text(encoding="utf-8") == tool.PAGES[name]()
 
 
 @pytest.mark.always
-def test_the_names_for_help_and_completion_are_up_to_date() -> None:
+def test_the_names_for_help_and_completion_are_up_to_date():
     """If not: `python tools/make_reference.py`."""
     assert tool.BUILT_IN.read_text(encoding="utf-8") == tool.built_in_json()
 
 
-def test_every_key_has_a_line_with_its_default_or_type_and_meaning() -> None:
+def test_every_key_has_a_line_with_its_default_or_type_and_meaning():
     rows = re.findall(
         r"(?m)^- \*\*`([\w.]+)(=.*?)?`\*\*( \(.*?\))?: (.*)", tool.configuration_page()
     )
@@ -35,7 +35,7 @@ def test_every_key_has_a_line_with_its_default_or_type_and_meaning() -> None:
     assert all((default or kind) and len(meaning) > 10 for _, default, kind, meaning in rows)
 
 
-def test_every_command_has_a_section_with_all_its_options() -> None:
+def test_every_command_has_a_section_with_all_its_options():
     page = tool.commands_page()
     sections = dict(section.split("\n", 1) for section in page.split("\n## "))
     for name, command in tool.commands(typer.main.get_command(app)):
@@ -45,17 +45,13 @@ def test_every_command_has_a_section_with_all_its_options() -> None:
     assert "\x1b" not in page
 
 
-def test_every_limit_is_explained() -> None:
+def test_every_limit_is_explained():
     rows = re.findall(r"(?m)^\| `(\w+)` \| [\d.,]+ \| (.*) \|$", tool.limits_page())
     assert len(rows) > 50
     assert [name for name, meaning in rows if not meaning] == []
 
 
-def test_check_names_what_is_stale(
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
+def test_check_names_what_is_stale(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(tool, "FOLDER", tmp_path)
     monkeypatch.setattr(tool, "BUILT_IN", tmp_path / "built_in.json")
     monkeypatch.setattr(tool, "built_in_json", lambda: "{}")

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples" / "thesis" / "synchronous.py"))
 
 
-def test_synchronous_sgd_among_stragglers_is_sgd_with_one_large_batch() -> None:
+def test_synchronous_sgd_among_stragglers_is_sgd_with_one_large_batch():
     """Section 2.3.1. A batch is a whole shard, so that the large batch is known."""
     workers, batch, steps, rate = 4, 5, 12, 0.3
     with torch.random.fork_rng():
@@ -46,7 +46,7 @@ def test_synchronous_sgd_among_stragglers_is_sgd_with_one_large_batch() -> None:
         torch.testing.assert_close(ours.double(), theirs, rtol=0, atol=1e-6)
 
 
-def test_waiting_for_all_makes_the_fewest_rounds(tmp_path: Path) -> None:
+def test_waiting_for_all_makes_the_fewest_rounds(tmp_path):
     out = tmp_path / "figure.png"
     curves = EXAMPLE["main"](workers=5, backups=2, buffer=2, seconds=15, rate=0.05, out=out)
     waiting, *others = curves.values()

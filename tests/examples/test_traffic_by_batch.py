@@ -14,7 +14,7 @@ G, D = 716_560, 670_219
 """Values of `mlp-mnist`."""
 
 
-def test_the_crossings_are_those_of_the_formulas() -> None:
+def test_the_crossings_are_those_of_the_formulas():
     """A worker gets `2b(d + 1) + θ` values against `θ + λ`; the server `bd` from each."""
     assert EXAMPLE["crossing"]("mlp-mnist", "md-gan", "worker") == math.ceil(G / (2 * 785))
     assert EXAMPLE["crossing"]("mlp-mnist", "md-gan", "server") == math.ceil((G + D) / 784)
@@ -30,7 +30,7 @@ METHODS = {
 
 @pytest.mark.parametrize("method", METHODS)
 @pytest.mark.parametrize("model", EXAMPLE["SIZES"])
-def test_its_bytes_are_those_that_the_package_predicts(model, method) -> None:
+def test_its_bytes_are_those_that_the_package_predicts(model, method):
     settings = {"model": model, "nodes": 10, "batch_size": 7, "train": {"conditional": True}}
     each = communication(config_from(settings | METHODS[method], at=method))
     worker, server = (EXAMPLE["inbound"](model, method, side, 7) for side in EXAMPLE["SIDES"])
@@ -39,7 +39,7 @@ def test_its_bytes_are_those_that_the_package_predicts(model, method) -> None:
 
 
 @pytest.mark.slow
-def test_it_draws_and_tells_the_crossings(tmp_path: Path, capsys) -> None:
+def test_it_draws_and_tells_the_crossings(tmp_path, capsys):
     EXAMPLE["main"](tmp_path / "figure.png")
     assert (tmp_path / "figure.png").read_bytes().startswith(b"\x89PNG")
     assert "MNIST: worker 457 " in capsys.readouterr().out

@@ -12,7 +12,7 @@ def random(*shape: int, seed: int = 0) -> torch.Tensor:
 
 
 @pytest.mark.parametrize("dtype", [torch.float64, torch.float32], ids=str)
-def test_steps_are_those_of_torchs_optimiser(dtype: torch.dtype) -> None:
+def test_steps_are_those_of_torchs_optimiser(dtype):
     """Also where the kernel is PyTorch's own affair: a new version must not change its meaning."""
     start = [random(3, 5, seed=1).to(dtype), random(3, 1, seed=2).to(dtype)]
     theirs = [tensor.clone().requires_grad_() for tensor in start]
@@ -32,7 +32,7 @@ def test_steps_are_those_of_torchs_optimiser(dtype: torch.dtype) -> None:
         torch.testing.assert_close(got, wanted.detach(), rtol=1e-6, atol=1e-7)
 
 
-def test_rows_may_have_made_different_numbers_of_steps() -> None:
+def test_rows_may_have_made_different_numbers_of_steps():
     """Each is stepped as it would be on its own."""
     adam, shapes = Adam(learning_rate=2e-3, beta1=0.3, beta2=0.9), [(3, 5), (3, 2, 2)]
     start, gradients, first, second = (
@@ -52,7 +52,7 @@ def test_rows_may_have_made_different_numbers_of_steps() -> None:
             torch.testing.assert_close(moment[row], left, rtol=1e-12, atol=0)
 
 
-def test_the_first_step_is_the_learning_rate_against_the_gradients_sign() -> None:
+def test_the_first_step_is_the_learning_rate_against_the_gradients_sign():
     """Kingma and Ba 2015: bias correction makes the first moments the gradient itself."""
     parameter, gradient = torch.zeros(4), torch.tensor([2.0, -3.0, 1e-3, 0.0])
     moments = ([torch.zeros(4)], [torch.zeros(4)])
@@ -60,7 +60,7 @@ def test_the_first_step_is_the_learning_rate_against_the_gradients_sign() -> Non
     torch.testing.assert_close(parameter, torch.tensor([-0.1, 0.1, -0.1, 0.0]), rtol=1e-4, atol=0)
 
 
-def test_strided_memory_is_our_own_mistake() -> None:
+def test_strided_memory_is_our_own_mistake():
     wide = torch.zeros(4, 4)
     moments = ([torch.zeros(4, 2)], [torch.zeros(4, 2)])
     with pytest.raises(AssertionError):

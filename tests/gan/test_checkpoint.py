@@ -38,11 +38,11 @@ def some_checkpoint(seed: int = 0) -> Checkpoint:
 
 
 @pytest.fixture
-def path(tmp_path: Path) -> Path:
+def path(tmp_path):
     return tmp_path / "nodes" / "0" / "checkpoint.safetensors"
 
 
-def test_what_is_saved_comes_back(path: Path) -> None:
+def test_what_is_saved_comes_back(path):
     saved = some_checkpoint()
     save(path, saved, DIGITS)
     loaded = load(path, DIGITS)
@@ -51,7 +51,7 @@ def test_what_is_saved_comes_back(path: Path) -> None:
 
 
 @pytest.mark.skipif(not Path("/proc/self/maps").exists(), reason="only Linux lists mapped files")
-def test_a_loaded_checkpoint_does_not_keep_its_file_mapped(path: Path) -> None:
+def test_a_loaded_checkpoint_does_not_keep_its_file_mapped(path):
     """Windows could not replace the file, so a resumed node would lose its further training."""
     save(path, some_checkpoint(), DIGITS)
     loaded = load(path, DIGITS)
@@ -59,7 +59,7 @@ def test_a_loaded_checkpoint_does_not_keep_its_file_mapped(path: Path) -> None:
     assert str(path) not in Path("/proc/self/maps").read_text()
 
 
-def test_a_running_mean_is_the_generator_that_counts(path: Path) -> None:
+def test_a_running_mean_is_the_generator_that_counts(path):
     mean = torch.randn(DIGITS.generator.size)
     saved = dataclasses.replace(some_checkpoint(), ema=mean)
     save(path, saved, DIGITS)
@@ -71,7 +71,7 @@ def test_a_running_mean_is_the_generator_that_counts(path: Path) -> None:
     assert set(safetensors.torch.load_file(path)) == {"G", "D", "G_ema"}
 
 
-def test_without_a_running_mean_the_generator_counts(path: Path) -> None:
+def test_without_a_running_mean_the_generator_counts(path):
     save(path, some_checkpoint(), DIGITS)
     loaded = load(path, DIGITS)
     assert loaded.ema is None
@@ -79,7 +79,7 @@ def test_without_a_running_mean_the_generator_counts(path: Path) -> None:
 
 
 @pytest.mark.parametrize("net", NETS)
-def test_one_network_alone_comes_back(path: Path, net: Net) -> None:
+def test_one_network_alone_comes_back(path, net):
     """MD-GAN's coordinator has the generator, its workers a discriminator each."""
     both = some_checkpoint()
     save(path, dataclasses.replace(both, vectors={net: both.vectors[net]}), DIGITS)
@@ -89,7 +89,7 @@ def test_one_network_alone_comes_back(path: Path, net: Net) -> None:
     assert set(safetensors.torch.load_file(path)) == {net}
 
 
-def test_who_has_no_generator_says_who_has(path: Path) -> None:
+def test_who_has_no_generator_says_who_has(path):
     both = some_checkpoint()
     alone = dataclasses.replace(both, vectors={"D": both.vectors["D"]})
     with pytest.raises(CheckpointError, match="only a discriminator") as caught:
@@ -98,7 +98,7 @@ def test_who_has_no_generator_says_who_has(path: Path) -> None:
     assert "coordinator" in caught.value.hint
 
 
-def test_another_running_mean_is_noticed(path: Path) -> None:
+def test_another_running_mean_is_noticed(path):
     """The digest is of all vectors."""
     save(path, dataclasses.replace(some_checkpoint(), ema=torch.ones(SIZES["G"])), DIGITS)
     with safetensors.safe_open(path, "pt") as file:
@@ -110,7 +110,7 @@ def test_another_running_mean_is_noticed(path: Path) -> None:
         load(path, DIGITS)
 
 
-def test_a_row_of_a_cohorts_matrix_is_saved_alone(path: Path) -> None:
+def test_a_row_of_a_cohorts_matrix_is_saved_alone(path):
     """Not the whole matrix that it is a view of."""
     matrices = {net: torch.randn(40, DIGITS.networks[net].size) for net in NETS}
     rows = {net: matrix[17] for net, matrix in matrices.items()}
@@ -120,7 +120,7 @@ def test_a_row_of_a_cohorts_matrix_is_saved_alone(path: Path) -> None:
     assert path.stat().st_size < 4 * sum(len(row) for row in rows.values()) + 2000
 
 
-def test_saving_again_replaces_the_file_and_leaves_no_part(path: Path) -> None:
+def test_saving_again_replaces_the_file_and_leaves_no_part(path):
     save(path, some_checkpoint(0), DIGITS)
     newer = some_checkpoint(1)
     save(path, newer, DIGITS)
@@ -128,25 +128,25 @@ def test_saving_again_replaces_the_file_and_leaves_no_part(path: Path) -> None:
     assert list(path.parent.iterdir()) == [path]
 
 
-def test_a_disk_that_refuses_is_one_clear_error(tmp_path: Path) -> None:
+def test_a_disk_that_refuses_is_one_clear_error(tmp_path):
     (tmp_path / "file").write_text("")
     with pytest.raises(CheckpointError, match="--out"):
         save(tmp_path / "file" / "checkpoint.safetensors", some_checkpoint(), DIGITS)
 
 
-def test_equal_networks_make_equal_files(path: Path) -> None:
+def test_equal_networks_make_equal_files(path):
     save(path, some_checkpoint(), DIGITS)
     first = path.read_bytes()
     save(path, some_checkpoint(), DIGITS)
     assert path.read_bytes() == first
 
 
-def test_a_missing_file(path: Path) -> None:
+def test_a_missing_file(path):
     with pytest.raises(CheckpointError, match=r"not exist.*checkpoint\.safetensors"):
         load(path, DIGITS)
 
 
-def test_every_truncation_is_noticed(path: Path) -> None:
+def test_every_truncation_is_noticed(path):
     save(path, some_checkpoint(), DIGITS)
     data = path.read_bytes()
     for length in (0, 1, 7, 8, 100, len(data) // 2, len(data) - 1):
@@ -156,7 +156,7 @@ def test_every_truncation_is_noticed(path: Path) -> None:
 
 
 @pytest.mark.parametrize("offset", [-1, -1000, -120_000])
-def test_a_flipped_bit_in_a_weight_is_noticed(path: Path, offset: int) -> None:
+def test_a_flipped_bit_in_a_weight_is_noticed(path, offset):
     """The format itself checks no more than sizes."""
     save(path, some_checkpoint(), DIGITS)
     data = bytearray(path.read_bytes())
@@ -166,14 +166,14 @@ def test_a_flipped_bit_in_a_weight_is_noticed(path: Path, offset: int) -> None:
         load(path, DIGITS)
 
 
-def test_rubbish_is_noticed(path: Path) -> None:
+def test_rubbish_is_noticed(path):
     path.parent.mkdir(parents=True)
     path.write_bytes(bytes(range(256)) * 20)
     with pytest.raises(CheckpointError, match="cannot read"):
         load(path, DIGITS)
 
 
-def test_a_checkpoint_of_another_model_names_both(path: Path) -> None:
+def test_a_checkpoint_of_another_model_names_both(path):
     save(path, some_checkpoint(), DIGITS)
     with pytest.raises(CheckpointError, match=r"model `mlp-digits` .*run uses `mlp-mnist`"):
         load(path, model("mlp-mnist"))
@@ -224,15 +224,13 @@ SIZES = {"G": DIGITS.generator.size, "D": DIGITS.discriminator.size}
         "missing-network",
     ],
 )
-def test_a_file_that_is_no_checkpoint_of_ours(
-    path: Path, sizes: dict[str, int], metadata: dict[str, str] | None, message: str
-) -> None:
+def test_a_file_that_is_no_checkpoint_of_ours(path, sizes, metadata, message):
     write(path, sizes, metadata)
     with pytest.raises(CheckpointError, match=message):
         load(path, DIGITS)
 
 
-def test_other_number_types_are_refused(path: Path) -> None:
+def test_other_number_types_are_refused(path):
     path.parent.mkdir(parents=True)
     tensors = {net: torch.zeros(SIZES[net], dtype=torch.float64) for net in NETS}
     safetensors.torch.save_file({str(n): t for n, t in tensors.items()}, path, GOOD)
@@ -240,7 +238,7 @@ def test_other_number_types_are_refused(path: Path) -> None:
         load(path, DIGITS)
 
 
-def test_one_network_is_enough_and_what_goes_with_it_comes_back(path: Path) -> None:
+def test_one_network_is_enough_and_what_goes_with_it_comes_back(path):
     """A coordinator of MD-GAN has no discriminator, and goes on from more than its generator."""
     vectors: dict[Net, torch.Tensor] = {"G": some_checkpoint().vectors["G"]}
     kept = {"moments": torch.arange(6.0).view(2, 3), "a.b": torch.zeros(0)}
@@ -256,7 +254,7 @@ def test_one_network_is_enough_and_what_goes_with_it_comes_back(path: Path) -> N
 
 
 @pytest.mark.parametrize("change", [{"state": "AAAA"}, {"state": "no base 64"}])
-def test_another_state_is_seen(path: Path, change: dict[str, str]) -> None:
+def test_another_state_is_seen(path, change):
     save(path, dataclasses.replace(some_checkpoint(), state=b"state"), DIGITS)
     with safetensors.safe_open(path, framework="pt") as file:
         about = json.loads(file.metadata()[METADATA_KEY])
@@ -266,7 +264,7 @@ def test_another_state_is_seen(path: Path, change: dict[str, str]) -> None:
         load(path, DIGITS)
 
 
-def test_the_rating_and_the_withdrawn_sites_come_back_also_from_the_header_alone(path) -> None:
+def test_the_rating_and_the_withdrawn_sites_come_back_also_from_the_header_alone(path):
     rating = Rating(fid=12.5, scorer="random", samples=300)
     save(
         path, dataclasses.replace(some_checkpoint(), rating=rating, withdrawn_slots=(0, 7)), DIGITS
@@ -277,7 +275,7 @@ def test_the_rating_and_the_withdrawn_sites_come_back_also_from_the_header_alone
     assert about_of(path) is None
 
 
-def test_a_changed_tensor_that_resuming_needs_is_noticed(path: Path) -> None:
+def test_a_changed_tensor_that_resuming_needs_is_noticed(path):
     save(path, dataclasses.replace(some_checkpoint(), kept={"moments": torch.ones(3)}), DIGITS)
     with safetensors.safe_open(path, "pt") as file:
         metadata = file.metadata()
@@ -287,14 +285,14 @@ def test_a_changed_tensor_that_resuming_needs_is_noticed(path: Path) -> None:
         load(other, DIGITS)
 
 
-def test_moments_are_stored_in_order_as_little_endian_float32() -> None:
+def test_moments_are_stored_in_order_as_little_endian_float32():
     stored = to_bytes([torch.tensor([1.0]).double(), torch.tensor([-2.0]).double()])
     assert stored == bytes.fromhex("0000803f 000000c0")
     assert to_tensor(stored).tolist() == [1, -2]
     assert to_tensor(stored).dtype == torch.float32
 
 
-def test_a_folder_is_no_checkpoint(tmp_path: Path) -> None:
+def test_a_folder_is_no_checkpoint(tmp_path):
     with pytest.raises(CheckpointError, match="a folder") as caught:
         load(tmp_path, DIGITS)
     assert caught.value.at == str(tmp_path)
@@ -306,7 +304,7 @@ def own_model(name: str, *outline: str):
     return SimpleNamespace(**about, networks=DIGITS.networks, digest=lambda: name)
 
 
-def test_a_users_model_is_known_by_its_layers_and_not_by_its_name(path: Path) -> None:
+def test_a_users_model_is_known_by_its_layers_and_not_by_its_name(path):
     save(path, some_checkpoint(), own_model("first", "Linear", "ReLU"))
     assert load(path, own_model("renamed", "Linear", "ReLU")).iterations == 300
     with pytest.raises(CheckpointError, match="saved for the model `first`") as caught:

@@ -240,29 +240,29 @@ def check_against_textbook(
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", LOSSES)
-def test_nodes_equal_textbook_trainings(name: str) -> None:
+def test_nodes_equal_textbook_trainings(name):
     check_against_textbook(DIGITS, TrainConfig(loss=name))
 
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", LOSSES)
-def test_convolutional_nodes_with_batch_norm_equal_textbook_trainings(name: str) -> None:
+def test_convolutional_nodes_with_batch_norm_equal_textbook_trainings(name):
     check_against_textbook(CONV, TrainConfig(loss=name))
 
 
 @pytest.mark.always
 @pytest.mark.parametrize("name", ["nonsaturating", "wgan-gp"])
-def test_several_discriminator_steps_equal_textbook_trainings(name: str) -> None:
+def test_several_discriminator_steps_equal_textbook_trainings(name):
     check_against_textbook(DIGITS, TrainConfig(loss=name, discriminator_steps=3), iterations=2)
 
 
 @pytest.mark.always
 @pytest.mark.parametrize("name", ["nonsaturating", "wgan-gp"])
-def test_conditional_nodes_equal_textbook_acgans(name: str) -> None:
+def test_conditional_nodes_equal_textbook_acgans(name):
     check_against_textbook(CONV, TrainConfig(loss=name, conditional=True))
 
 
-def test_learning_rates_and_decays_are_each_networks_own() -> None:
+def test_learning_rates_and_decays_are_each_networks_own():
     config = TrainConfig(learning_rate_g=3e-3, learning_rate_d=2e-3, beta1=0.3, beta2=0.9)
     check_against_textbook(DIGITS, config, nodes=2)
 
@@ -278,9 +278,7 @@ MODELS_AND_LOSSES = [
 
 @pytest.mark.sampled
 @pytest.mark.parametrize(("name", "game", "conditional"), MODELS_AND_LOSSES)
-def test_every_model_equals_what_autograd_makes_of_it(
-    name: str, game: str, conditional: bool
-) -> None:
+def test_every_model_equals_what_autograd_makes_of_it(name, game, conditional):
     """Mini-batch discrimination, class outputs and batch norm are all among them."""
     config = TrainConfig(
         loss=game, conditional=conditional, learning_rate_g=1e-3, learning_rate_d=1e-3
@@ -288,7 +286,7 @@ def test_every_model_equals_what_autograd_makes_of_it(
     check_against_textbook(narrowed(model(name)), config, nodes=2, iterations=2)
 
 
-def test_in_float32_training_stays_close_to_the_textbook() -> None:
+def test_in_float32_training_stays_close_to_the_textbook():
     """What users run: a few steps in float32 against the same in float64."""
     data = some_data(DIGITS, 3, 4)
     single = vectors_after(make_cohort(DIGITS, TrainConfig(), data, range(3)), 4)
@@ -300,7 +298,7 @@ def test_in_float32_training_stays_close_to_the_textbook() -> None:
 
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="no CUDA device")
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
-def test_a_gpu_computes_what_a_cpu_does(pair: Model) -> None:
+def test_a_gpu_computes_what_a_cpu_does(pair):
     data = some_data(pair, 4, 3)
     config = TrainConfig(conditional=bool(pair.classes))
     classes = pair.classes * config.conditional
@@ -330,7 +328,7 @@ def vectors_after(cohort: Cohort, *iterations: int) -> dict[Net, Tensor]:
 
 @pytest.mark.always
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
-def test_a_cohort_equals_cohorts_of_one(pair: Model) -> None:
+def test_a_cohort_equals_cohorts_of_one(pair):
     """The simulator and a daemon compute the same."""
     config = TrainConfig(loss="hinge")
     data = some_data(pair, 4, 5)
@@ -342,7 +340,7 @@ def test_a_cohort_equals_cohorts_of_one(pair: Model) -> None:
 
 
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
-def test_a_node_does_not_feel_the_others_data(pair: Model) -> None:
+def test_a_node_does_not_feel_the_others_data(pair):
     """Nothing leaks between nodes that do not exchange: not one bit."""
     data = some_data(pair, 3, 4)
     before = vectors_after(make_cohort(pair, TrainConfig(), data, range(3)), 4)
@@ -357,7 +355,7 @@ def test_a_node_does_not_feel_the_others_data(pair: Model) -> None:
 @pytest.mark.always
 @pytest.mark.parametrize("loss", ["nonsaturating", "wgan-gp"])
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
-def test_training_in_two_calls_is_training_in_one(pair: Model, loss: str) -> None:
+def test_training_in_two_calls_is_training_in_one(pair, loss):
     """Bit for bit on one thread: a daemon's slices of a round change nothing."""
     config = TrainConfig(loss=loss, discriminator_steps=2)
     data = some_data(pair, 2, 14)
@@ -371,7 +369,7 @@ def test_training_in_two_calls_is_training_in_one(pair: Model, loss: str) -> Non
     assert all(torch.equal(once[net], twice[net]) for net in NETS)
 
 
-def test_reported_losses_are_means_over_the_call() -> None:
+def test_reported_losses_are_means_over_the_call():
     data = some_data(DIGITS, 2, 4)
     whole = make_cohort(DIGITS, TrainConfig(), data, range(2)).train(4)
     cohort = make_cohort(DIGITS, TrainConfig(), data, range(2))
@@ -381,7 +379,7 @@ def test_reported_losses_are_means_over_the_call() -> None:
     assert whole.d.shape == whole.g.shape == (2,)
 
 
-def test_a_step_of_one_player_leaves_the_other_alone() -> None:
+def test_a_step_of_one_player_leaves_the_other_alone():
     """Only the generator's batch statistics follow its images in discriminator steps too.
 
     A rate of almost 0 for one player shows what the other's steps do to it.
@@ -400,7 +398,7 @@ def test_a_step_of_one_player_leaves_the_other_alone() -> None:
     assert not torch.equal(only_g.vectors["G"][:, :trained], start["G"][:, :trained])
 
 
-def test_mixing_in_place_is_what_training_goes_on_from() -> None:
+def test_mixing_in_place_is_what_training_goes_on_from():
     """Whoever changes `vectors` in place changes the networks themselves."""
     data = some_data(DIGITS, 2, 4)
     cohort, other = (make_cohort(DIGITS, TrainConfig(), data, range(2)) for _ in range(2))
@@ -422,7 +420,7 @@ CUTS = {"one by one": 1, "equal blocks": 2, "unequal blocks": 3}
 @pytest.mark.slow
 @pytest.mark.parametrize("block_nodes", CUTS.values(), ids=CUTS)
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
-def test_the_result_does_not_depend_on_how_nodes_are_cut(pair: Model, block_nodes: int) -> None:
+def test_the_result_does_not_depend_on_how_nodes_are_cut(pair, block_nodes):
     """The same vectors and losses as of all nodes in one block."""
     data = some_data(pair, 7, 6)
 
@@ -449,9 +447,7 @@ SOME = [[0, 2, 3], [2], [0, 1, 2, 3, 4], [1, 4], [0, 2, 4]]
 @pytest.mark.parametrize("block_nodes", [1, 3, 5])
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
 @pytest.mark.parametrize(("loss", "ema"), [("nonsaturating", 0.5), ("wgan-gp", 0.0)])
-def test_some_nodes_train_as_if_the_others_were_not_there(
-    pair: Model, block_nodes: int, loss: str, ema: float
-) -> None:
+def test_some_nodes_train_as_if_the_others_were_not_there(pair, block_nodes, loss, ema):
     """Against cohorts of one, each with its own count of steps; who stands still stays as it is."""
     config, data = TrainConfig(loss=loss, ema=ema), some_data(pair, 5, 10)
     machine = Hardware(block_nodes=block_nodes)
@@ -476,7 +472,7 @@ def test_some_nodes_train_as_if_the_others_were_not_there(
         assert (cohort.scored[node] - single.scored[0]).abs().max() < TOLERANCE
 
 
-def test_nobody_trains_and_nothing_happens() -> None:
+def test_nobody_trains_and_nothing_happens():
     """As on a rank none of whose nodes was selected."""
     cohort = make_cohort(DIGITS, TrainConfig(), some_data(DIGITS, 2, 1), range(2))
     losses = cohort.train(1, [])
@@ -485,7 +481,7 @@ def test_nobody_trains_and_nothing_happens() -> None:
     assert torch.equal(cohort.vectors["G"], initial(DIGITS, range(2))["G"])
 
 
-def test_after_an_error_the_networks_are_still_there_and_finite() -> None:
+def test_after_an_error_the_networks_are_still_there_and_finite():
     """Ctrl-C in the middle of a round: what is saved then is no half of a network."""
 
     class Failing(Replay):
@@ -505,7 +501,7 @@ def test_after_an_error_the_networks_are_still_there_and_finite() -> None:
         assert torch.equal(cohort.vectors[net][1:], initial(DIGITS, [1, 2])[net])
 
 
-def test_training_leaves_the_number_of_threads_as_it_was() -> None:
+def test_training_leaves_the_number_of_threads_as_it_was():
     """Scores, and whatever else the process does, may share their calls among more."""
     before = torch.get_num_threads()
     torch.set_num_threads(3)
@@ -516,7 +512,7 @@ def test_training_leaves_the_number_of_threads_as_it_was() -> None:
         torch.set_num_threads(before)
 
 
-def test_labels_mean_nothing_without_conditional_training() -> None:
+def test_labels_mean_nothing_without_conditional_training():
     """The class outputs of the discriminator stay at their start."""
     data = some_data(CONV, 2, 4)
     cohort = make_cohort(CONV, TrainConfig(), data, range(2))
@@ -529,7 +525,7 @@ def test_labels_mean_nothing_without_conditional_training() -> None:
     assert not torch.equal(weight[..., 0], first_weight[..., 0])
 
 
-def test_conditional_training_with_latents_without_classes_is_our_own_mistake() -> None:
+def test_conditional_training_with_latents_without_classes_is_our_own_mistake():
     config = TrainConfig(conditional=True)
     with pytest.raises(AssertionError):
         Cohort(

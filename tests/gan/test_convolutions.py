@@ -41,7 +41,7 @@ CASES: dict[str, tuple[Convolution, tuple[int, int]]] = {
 
 
 @pytest.fixture(params=["per-node", "grouped"])
-def route(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+def route(request, monkeypatch):
     """Both ways to compute many nodes: that of CPUs, and that of GPUs on the CPU."""
     monkeypatch.setattr(convolutions, "_is_grouped", lambda device: request.param == "grouped")
 
@@ -98,13 +98,13 @@ def check_vjp(layer: Convolution, tensors: Sequence[Tensor], x: Tensor) -> None:
 @pytest.mark.parametrize("nodes", [1, 2, 5])
 @pytest.mark.parametrize("dtype", [torch.float64, torch.float32])
 @pytest.mark.thinned
-def test_pullback_is_autograds_of_each_node(name: str, nodes: int, dtype: torch.dtype) -> None:
+def test_pullback_is_autograds_of_each_node(name, nodes, dtype):
     layer, sides = CASES[name]
     check_vjp(layer, *random_case(layer, sides, nodes, dtype))
 
 
 @given(st.data())
-def test_pullback_for_any_geometry(data: st.DataObject) -> None:
+def test_pullback_for_any_geometry(data):
     """No combination of channels, kernel, stride, padding and sides goes wrong on its own."""
     draw = data.draw
     inputs, outputs = draw(st.integers(1, THIN + 2)), draw(st.integers(1, THIN + 2))
@@ -124,7 +124,7 @@ def test_pullback_for_any_geometry(data: st.DataObject) -> None:
 @pytest.mark.usefixtures("route")
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.thinned
-def test_gradients_only_as_wanted(name: str) -> None:
+def test_gradients_only_as_wanted(name):
     """What is not asked for is not computed, and the rest does not depend on it."""
     layer, sides = CASES[name]
     tensors, x = random_case(layer, sides)
@@ -142,7 +142,7 @@ def test_gradients_only_as_wanted(name: str) -> None:
 @pytest.mark.usefixtures("route")
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.thinned
-def test_first_derivatives_of_apply_are_the_pullbacks(name: str) -> None:
+def test_first_derivatives_of_apply_are_the_pullbacks(name):
     layer, sides = CASES[name]
     tensors, x = random_case(layer, sides)
     gradient, expected = naive_gradients(layer, tensors, x)
@@ -162,7 +162,7 @@ def test_first_derivatives_of_apply_are_the_pullbacks(name: str) -> None:
         (Deconv(2, 1, 4, 2, 1), (1, 2)),
     ],
 )
-def test_apply_can_be_differentiated_twice(layer: Convolution, sides: tuple[int, int]) -> None:
+def test_apply_can_be_differentiated_twice(layer, sides):
     """As the gradient penalty needs: its own gradient goes through the gradient of the inputs."""
     tensors, x = random_case(layer, sides, nodes=2)
     leaves = [leaf.requires_grad_() for leaf in (x[:, :2].contiguous(), *tensors)]
@@ -177,7 +177,7 @@ def test_apply_can_be_differentiated_twice(layer: Convolution, sides: tuple[int,
 @pytest.mark.usefixtures("route")
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.thinned
-def test_nodes_never_mix(name: str) -> None:
+def test_nodes_never_mix(name):
     """A node's outputs and gradients keep every bit when all of another node changes."""
     layer, sides = CASES[name]
     tensors, x = random_case(layer, sides, dtype=torch.float32)
@@ -200,7 +200,7 @@ def test_nodes_never_mix(name: str) -> None:
 @pytest.mark.usefixtures("route")
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.thinned
-def test_inputs_and_gradients_in_any_layout(name: str) -> None:
+def test_inputs_and_gradients_in_any_layout(name):
     """Images that came transposed, channels last, or as rows of something larger."""
     layer, sides = CASES[name]
     tensors, x = random_case(layer, sides)
@@ -227,7 +227,7 @@ def layout_rows(tensor: Tensor) -> Tensor:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_nothing_handed_in_is_changed(name: str) -> None:
+def test_nothing_handed_in_is_changed(name):
     """Weights and inputs outlive the step; only the gradient may be used up."""
     layer, sides = CASES[name]
     tensors, x = random_case(layer, sides)
@@ -245,9 +245,7 @@ def test_nothing_handed_in_is_changed(name: str) -> None:
         (Deconv(3, 2, 5, 2, 2, 1), (3, 2, 5, 5), 18, 50),
     ],
 )
-def test_weights_and_fans(
-    layer: Convolution, weight_shape: tuple[int, ...], fan_in: int, fan_out: int
-) -> None:
+def test_weights_and_fans(layer, weight_shape, fan_in, fan_out):
     weight, bias = layer.slots()
     assert (weight.shape, weight.fan_in, weight.fan_out) == (weight_shape, fan_in, fan_out)
     assert bias.shape == (layer.outputs,)

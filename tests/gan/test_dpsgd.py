@@ -104,7 +104,7 @@ class Step:
 
 
 @pytest.mark.parametrize("name", UNCOUPLED)
-def test_each_image_is_clipped_by_itself(name: str) -> None:
+def test_each_image_is_clipped_by_itself(name):
     """Lengths of two norms or of patches are those of gradients that somebody writes down."""
     step = Step(narrowed(model(name)))
     free = step.by_autograd(1e9)
@@ -115,12 +115,12 @@ def test_each_image_is_clipped_by_itself(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["hinge", "lsgan", "minimax"])
-def test_every_loss_has_it(name: str) -> None:
+def test_every_loss_has_it(name):
     step = Step(model("mlp-digits"), name)
     torch.testing.assert_close(step.gradient(step.terms(0.7)), step.by_autograd(0.7))
 
 
-def test_labels_are_clipped_with_their_images() -> None:
+def test_labels_are_clipped_with_their_images():
     """ACGAN's class term tells of an image as well."""
     step = Step(model("mlp-mnist-small"), conditional=True)
     torch.testing.assert_close(step.gradient(step.terms(1.5)), step.by_autograd(1.5))
@@ -132,7 +132,7 @@ def test_projected_labels_are_clipped_with_their_images():
     torch.testing.assert_close(step.gradient(step.terms(1.5)), step.by_autograd(1.5))
 
 
-def test_without_noise_and_clipping_it_is_the_plain_step() -> None:
+def test_without_noise_and_clipping_it_is_the_plain_step():
     step, plain = (Step(model("mlp-digits")) for _ in range(2))
     step.present_NB = torch.ones(NODES, DRAWN).double()
     for one in (step, plain):  # as many real images as generated ones
@@ -141,7 +141,7 @@ def test_without_noise_and_clipping_it_is_the_plain_step() -> None:
     torch.testing.assert_close(step.gradient(terms), plain.gradient(None))
 
 
-def test_who_has_drawn_no_image_still_learns_from_generated_ones() -> None:
+def test_who_has_drawn_no_image_still_learns_from_generated_ones():
     step = Step(model("cnn-mnist-small"))
     step.real, step.real_labels = step.real[:, :0], step.real_labels[:, :0]
     step.present_NB = torch.zeros(NODES, 0).double()
@@ -150,7 +150,7 @@ def test_who_has_drawn_no_image_still_learns_from_generated_ones() -> None:
     torch.testing.assert_close(step.gradient(terms), step.by_autograd(1.0), rtol=1e-6, atol=1e-9)
 
 
-def test_the_noise_has_the_stated_variance() -> None:
+def test_the_noise_has_the_stated_variance():
     """σ C over B in every value of the gradient, other values at every node and in every step."""
     step, quiet = (Step(model("mlp-digits")) for _ in range(2))
     clip, noise = 0.5, 3.0
@@ -167,7 +167,7 @@ def test_the_noise_has_the_stated_variance() -> None:
     assert abs(float(torch.corrcoef(torch.stack([again[0], first_NP[0]]))[0, 1])) < 0.05
 
 
-def test_any_layer_can_be_measured() -> None:
+def test_any_layer_can_be_measured():
     """The way for layers that do not write it out: a sample in the place of a node."""
     rng = np.random.default_rng(1)
     checked = 0

@@ -95,7 +95,7 @@ def exported(tmp_path_factory):
 @pytest.mark.slow
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: str(pair.name))
 @pytest.mark.parametrize("ending", KINDS)
-def test_three_lines_load_it(pair: Model, ending: str, exported: Path) -> None:
+def test_three_lines_load_it(pair, ending, exported):
     """And what they load makes the same images, in batches of any size."""
     made, folder = generator(pair), exported / f"{pair.name}{ending}"
     latents = np.load(folder / "latents.npy")
@@ -106,7 +106,7 @@ def test_three_lines_load_it(pair: Model, ending: str, exported: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:The given buffer is not writable")  # within torch 2.10
-def test_a_file_says_what_it_is(exported: Path) -> None:
+def test_a_file_says_what_it_is(exported):
     import onnx
 
     paths = {end: exported / f"{DIGITS.name}{end}" / FILE.with_suffix(end) for end in KINDS}
@@ -120,9 +120,7 @@ def test_a_file_says_what_it_is(exported: Path) -> None:
 
 
 @pytest.mark.parametrize("missing", ["onnx", "onnxscript"])
-def test_without_its_packages_onnx_is_refused(
-    missing: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_without_its_packages_onnx_is_refused(missing, monkeypatch):
     there = importlib.util.find_spec
     monkeypatch.setattr(
         "p2pgan.gan.exports.find_spec", lambda name: None if name == missing else there(name)
@@ -133,7 +131,7 @@ def test_without_its_packages_onnx_is_refused(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("ending", [".pt2", ".onnx"])
-def test_a_users_module_that_calls_len_takes_any_batch(ending: str, tmp_path: Path) -> None:
+def test_a_users_module_that_calls_len_takes_any_batch(ending, tmp_path):
     runtime = pytest.importorskip("onnxruntime") if ending == ".onnx" else None
     model = modules.pair(modules.around(lambda: modules.Function(lambda x: x.view(len(x), 12))))
     vector = model.generator.initial_vector(np.random.default_rng(0), "he")
@@ -165,7 +163,7 @@ def own_images(pair: Model, vector_P: Tensor, z_BZ: Tensor) -> Tensor:
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", MODELS)
-def test_it_makes_the_same_images(name: str) -> None:
+def test_it_makes_the_same_images(name):
     pair = model(name)
     generator = plain_generator(pair, vector(pair), conditional=False)
     z_BZ = latents(3, pair.latent)
@@ -176,7 +174,7 @@ def test_it_makes_the_same_images(name: str) -> None:
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", [name for name in MODELS if model(name).classes])
-def test_it_is_asked_for_classes_by_number(name: str) -> None:
+def test_it_is_asked_for_classes_by_number(name):
     pair = model(name).with_classes(4)
     generator = plain_generator(pair, vector(pair), conditional=True)
     labels, z_BZ = torch.tensor([3, 0, 2]), latents(3, pair.latent)
@@ -190,7 +188,7 @@ def test_it_is_asked_for_classes_by_number(name: str) -> None:
             generator.module(z_BZ[:, :-4], torch.tensor([0, 1, wrong]))
 
 
-def test_tensors_are_named_and_laid_out_as_pytorchs_own() -> None:
+def test_tensors_are_named_and_laid_out_as_pytorchs_own():
     generator = plain_generator(CONV, vector(CONV), conditional=False)
     by_hand = nn.Sequential(
         *(nn.Linear(6, 16), nn.BatchNorm1d(16), nn.ReLU(), nn.Unflatten(1, (4, 2, 2))),
@@ -202,7 +200,7 @@ def test_tensors_are_named_and_laid_out_as_pytorchs_own() -> None:
     assert torch.equal(by_hand.eval()(z_BZ), generator.module(z_BZ))
 
 
-def test_a_generator_that_has_diverged_is_refused() -> None:
+def test_a_generator_that_has_diverged_is_refused():
     pair = model("mlp-digits")
     for value in (torch.nan, torch.inf):
         vector_P = vector(pair)
@@ -211,14 +209,14 @@ def test_a_generator_that_has_diverged_is_refused() -> None:
             plain_generator(pair, vector_P, conditional=False)
 
 
-def test_a_layer_without_a_counterpart_is_our_own_mistake() -> None:
+def test_a_layer_without_a_counterpart_is_our_own_mistake():
     with pytest.raises(NotImplementedError, match="MinibatchDiscrimination"):
         translated(Network((Linear(3, 4), MinibatchDiscrimination(4, 2, 2))))
 
 
 @pytest.mark.parametrize("classes", [0, 3])
 @pytest.mark.parametrize("name", ["joint-8", "parts-8-x2", "pixel-8", "mixture-4-gray-x2"])
-def test_latents_of_a_wrong_width_are_refused(name: str, classes: int, tmp_path: Path) -> None:
+def test_latents_of_a_wrong_width_are_refused(name, classes, tmp_path):
     made = generator(model(name).with_classes(classes))
     for ending, content in encode(made, ".safetensors", "{}").items():
         (tmp_path / f"g{ending}").write_bytes(content)
@@ -230,7 +228,7 @@ def test_latents_of_a_wrong_width_are_refused(name: str, classes: int, tmp_path:
 
 
 @pytest.mark.slow
-def test_onnx_makes_no_image_of_a_refused_class_even_if_no_index_is_checked() -> None:
+def test_onnx_makes_no_image_of_a_refused_class_even_if_no_index_is_checked():
     import onnx
     import onnxruntime
 

@@ -46,7 +46,7 @@ def joint_loss(rule: str, name: str, logits_JB: Tensor, weights_J: Tensor) -> Te
 @pytest.mark.parametrize("rule", RULES)
 @pytest.mark.parametrize("name", LOSSES)
 @pytest.mark.thinned
-def test_coefficients_are_the_joint_losss_derivative(rule: Any, name: str) -> None:
+def test_coefficients_are_the_joint_losss_derivative(rule, name):
     rng = torch.Generator().manual_seed(1)
     logits_JB = 2 * torch.randn(4, 7, generator=rng, dtype=torch.float64)
     logits_JB.requires_grad_()
@@ -57,7 +57,7 @@ def test_coefficients_are_the_joint_losss_derivative(rule: Any, name: str) -> No
     torch.testing.assert_close(got, wanted, rtol=1e-9, atol=1e-12)
 
 
-def test_the_gradient_in_the_images_is_that_of_the_joint_loss() -> None:
+def test_the_gradient_in_the_images_is_that_of_the_joint_loss():
     """Of linear discriminators, whose answers are sent one by one."""
     rng = torch.Generator().manual_seed(2)
     weights = torch.randn(4, 1, 1, 2, 3, generator=rng, dtype=torch.float64)
@@ -81,7 +81,7 @@ def everywhere(check: Callable[[Any, Tensor], None]) -> Callable[..., None]:
 
 
 @everywhere
-def test_equal_discriminators_are_one(rule: Any, logits_B: Tensor) -> None:
+def test_equal_discriminators_are_one(rule, logits_B):
     """Their coefficients add up to the loss's own derivative, which is the centralised gradient."""
     fooling = loss("nonsaturating").fooling
     logits_JB = logits_B.expand(4, -1)
@@ -90,7 +90,7 @@ def test_equal_discriminators_are_one(rule: Any, logits_B: Tensor) -> None:
 
 
 @everywhere
-def test_extreme_logits_give_numbers(rule: Any, logits_J: Tensor) -> None:
+def test_extreme_logits_give_numbers(rule, logits_J):
     """One image, and a discriminator whose weight is 0, which nobody hears."""
     weights_J = torch.ones(len(logits_J) + 1)
     weights_J[0] = 0
@@ -103,7 +103,7 @@ def test_extreme_logits_give_numbers(rule: Any, logits_J: Tensor) -> None:
     torch.testing.assert_close(got[1:], alone)
 
 
-def test_one_expert_is_enough() -> None:
+def test_one_expert_is_enough():
     """Of ten that know a class each, one finds it real; the mean hears the other nine."""
     logits_J1 = torch.tensor([4.0] + 9 * [-6.0])[:, None]
     weights = torch.ones(10, 1)
@@ -134,7 +134,7 @@ def feed(z_NBZ: Tensor, real: Tensor) -> Feed:
 
 
 @pytest.mark.parametrize("rule", ["mean", "odds"])
-def test_each_generator_learns_from_those_that_it_asks(rule: Any) -> None:
+def test_each_generator_learns_from_those_that_it_asks(rule):
     """Without a decay, Adam's first moment is the gradient itself."""
     rng = torch.Generator().manual_seed(0)
     z_NBZ = torch.randn(N, B, DIGITS.latent, generator=rng, dtype=torch.float64)

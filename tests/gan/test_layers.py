@@ -90,7 +90,7 @@ def per_node(reference: Reference, tensors: Sequence[Tensor], x: Tensor) -> Tens
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_forward_is_the_plain_computation_of_each_node(name: str) -> None:
+def test_forward_is_the_plain_computation_of_each_node(name):
     layer, sample, reference = CASES[name]
     for dtype in (torch.float64, torch.float32):
         tensors, x = random_case(layer, sample, dtype)
@@ -99,7 +99,7 @@ def test_forward_is_the_plain_computation_of_each_node(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_gradients_are_those_of_each_node(name: str) -> None:
+def test_gradients_are_those_of_each_node(name):
     """For a loss with a different slope at every output; for tensors and for inputs."""
     layer, sample, reference = CASES[name]
     tensors, x = random_case(layer, sample)
@@ -127,7 +127,7 @@ def own_vjp(
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.parametrize("dtype", [torch.float64, torch.float32], ids=str)
 @pytest.mark.thinned
-def test_pullbacks_are_the_gradients_of_each_node(name: str, dtype: torch.dtype) -> None:
+def test_pullbacks_are_the_gradients_of_each_node(name, dtype):
     """What training uses against autograd over the plain computation, in either precision."""
     layer, sample, reference = CASES[name]
     tensors, x = random_case(layer, sample, dtype)
@@ -145,7 +145,7 @@ def test_pullbacks_are_the_gradients_of_each_node(name: str, dtype: torch.dtype)
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_pullbacks_give_what_is_asked_for_in_one_piece(name: str) -> None:
+def test_pullbacks_give_what_is_asked_for_in_one_piece(name):
     """Adam's kernel walks through memory, so a strided gradient would be taken for another."""
     layer, sample, _ = CASES[name]
     tensors, x = random_case(layer, sample)
@@ -165,7 +165,7 @@ def test_pullbacks_give_what_is_asked_for_in_one_piece(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_a_forward_pass_changes_neither_inputs_nor_weights(name: str) -> None:
+def test_a_forward_pass_changes_neither_inputs_nor_weights(name):
     layer, sample, _ = CASES[name]
     tensors, x = random_case(layer, sample)
     before = [t.clone() for t in tensors]
@@ -177,7 +177,7 @@ def test_a_forward_pass_changes_neither_inputs_nor_weights(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_a_layer_knows_whether_it_couples_samples(name: str) -> None:
+def test_a_layer_knows_whether_it_couples_samples(name):
     """If it does not, real and generated images may go through it in one batch."""
     layer, sample, _ = CASES[name]
     tensors, x = random_case(layer, sample)
@@ -189,7 +189,7 @@ def test_a_layer_knows_whether_it_couples_samples(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_nodes_never_mix(name: str) -> None:
+def test_nodes_never_mix(name):
     """A node's outputs keep every bit when another node's tensors and inputs change."""
     layer, sample, _ = CASES[name]
     tensors, x = random_case(layer, sample, torch.float32)
@@ -202,7 +202,7 @@ def test_nodes_never_mix(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_a_node_gets_the_same_alone_as_among_others(name: str) -> None:
+def test_a_node_gets_the_same_alone_as_among_others(name):
     layer, sample, _ = CASES[name]
     tensors, x = random_case(layer, sample)
     together = layer.apply([t.clone() for t in tensors], x, training=True)
@@ -212,7 +212,7 @@ def test_a_node_gets_the_same_alone_as_among_others(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_tensors_may_be_strided_views_of_a_larger_matrix(name: str) -> None:
+def test_tensors_may_be_strided_views_of_a_larger_matrix(name):
     """As a network's views are: rows of one matrix, not contiguous over the nodes."""
     layer, sample, _ = CASES[name]
     tensors, x = random_case(layer, sample)
@@ -241,7 +241,7 @@ def _modules(tensors: Sequence[Tensor]) -> list[nn.BatchNorm2d]:
     return modules
 
 
-def test_batch_norm_keeps_the_running_statistics_of_torchs_own() -> None:
+def test_batch_norm_keeps_the_running_statistics_of_torchs_own():
     layer = BatchNorm(3)
     tensors, x = random_case(layer, (3, 4, 4))
     modules = _modules(tensors)
@@ -254,7 +254,7 @@ def test_batch_norm_keeps_the_running_statistics_of_torchs_own() -> None:
         torch.testing.assert_close(tensors[3][node], module.running_var)
 
 
-def test_batch_norm_in_evaluation_uses_the_running_statistics_and_leaves_them() -> None:
+def test_batch_norm_in_evaluation_uses_the_running_statistics_and_leaves_them():
     layer = BatchNorm(3)
     tensors, x = random_case(layer, (3, 4, 4))
     before = [t.clone() for t in tensors]
@@ -264,7 +264,7 @@ def test_batch_norm_in_evaluation_uses_the_running_statistics_and_leaves_them() 
     assert all(torch.equal(t, b) for t, b in zip(tensors, before, strict=True))
 
 
-def test_batch_norm_updates_statistics_that_need_no_gradient_during_backward() -> None:
+def test_batch_norm_updates_statistics_that_need_no_gradient_during_backward():
     """Two forward passes, one backward: the first pass's graph survives the second's update."""
     layer = BatchNorm(2)
     tensors, x = random_case(layer, (2,))
@@ -275,14 +275,14 @@ def test_batch_norm_updates_statistics_that_need_no_gradient_during_backward() -
     assert gradient.isfinite().all()
 
 
-def test_closeness_of_a_collapsed_batch_is_the_number_of_others() -> None:
+def test_closeness_of_a_collapsed_batch_is_the_number_of_others():
     layer = MinibatchDiscrimination(5, 3, 2)
     (weight,), x = random_case(layer, (5,))
     y = layer.apply([weight], x[:, :1].expand_as(x).contiguous(), training=True)
     torch.testing.assert_close(y[..., 5:], torch.full((NODES, BATCH, 3), BATCH - 1.0).double())
 
 
-def test_closeness_of_a_lone_image_is_zero() -> None:
+def test_closeness_of_a_lone_image_is_zero():
     layer = MinibatchDiscrimination(5, 3, 2)
     (weight,), x = random_case(layer, (5,))
     assert layer.apply([weight], x[:, :1], training=True)[..., 5:].abs().max() == 0
@@ -295,20 +295,18 @@ def test_closeness_of_a_lone_image_is_zero() -> None:
         (MinibatchDiscrimination(5, 3, 2), (5, 6), 5, 6),
     ],
 )
-def test_weights_and_fans(
-    layer: Layer, weight_shape: tuple[int, ...], fan_in: int, fan_out: int
-) -> None:
+def test_weights_and_fans(layer, weight_shape, fan_in, fan_out):
     weight = layer.slots()[0]
     assert (weight.shape, weight.fan_in, weight.fan_out) == (weight_shape, fan_in, fan_out)
     assert not weight.is_buffer
 
 
-def test_only_running_statistics_are_buffers() -> None:
+def test_only_running_statistics_are_buffers():
     roles = {slot.role: slot.is_buffer for slot in BatchNorm(3).slots()}
     assert roles == {"scale": False, "bias": False, "running_mean": True, "running_var": True}
 
 
-def test_activations_compare_and_print_by_name() -> None:
+def test_activations_compare_and_print_by_name():
     """Two networks built alike are equal and have one digest, whatever the functions' addresses."""
     assert leaky_relu() == leaky_relu()
     assert leaky_relu() != relu()

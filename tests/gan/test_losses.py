@@ -63,7 +63,7 @@ def generator_loss(name: str, fake_NB: Tensor) -> Tensor:
 logits = st.lists(st.floats(-8, 8), min_size=3, max_size=3)
 
 
-def test_every_loss_has_its_formula_here() -> None:
+def test_every_loss_has_its_formula_here():
     """That of pairs is in `test_zero_centred`."""
     assert set(LOSSES) - {"relativistic"} == set(DISCRIMINATOR) == set(GENERATOR)
     assert all(name == value.name for name, value in LOSSES.items())
@@ -72,9 +72,7 @@ def test_every_loss_has_its_formula_here() -> None:
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", DISCRIMINATOR)
 @given(real=st.lists(logits, min_size=2, max_size=2), fake=st.lists(logits, min_size=2, max_size=2))
-def test_losses_are_their_formulas(
-    name: str, real: list[list[float]], fake: list[list[float]]
-) -> None:
+def test_losses_are_their_formulas(name, real, fake):
     real_NB, fake_NB = torch.tensor(real).double(), torch.tensor(fake).double()
     exact_real, exact_fake = real_NB.tolist(), fake_NB.tolist()
     d_N = discriminator_loss(name, real_NB, fake_NB).tolist()
@@ -94,7 +92,7 @@ def test_losses_are_their_formulas(
         ("wgan-gp", 0.0, 0.0),
     ],
 )
-def test_losses_of_a_discriminator_that_cannot_tell(name: str, d: float, g: float) -> None:
+def test_losses_of_a_discriminator_that_cannot_tell(name, d, g):
     zeros = torch.zeros(1, 4)
     assert discriminator_loss(name, zeros, zeros).item() == pytest.approx(d)
     assert generator_loss(name, zeros).item() == pytest.approx(g)
@@ -102,7 +100,7 @@ def test_losses_of_a_discriminator_that_cannot_tell(name: str, d: float, g: floa
 
 @pytest.mark.always
 @given(logits=st.lists(st.floats(-30, 30), min_size=1, max_size=8))
-def test_slopes_are_the_derivatives(logits: list[float]) -> None:
+def test_slopes_are_the_derivatives(logits):
     """They are written out for speed; autograd over the value is the reference."""
     a_B = torch.tensor(logits, dtype=torch.float64, requires_grad=True)
     for name, part in itertools.product(LOSSES, ["real", "fake", "fooling"]):
@@ -117,7 +115,7 @@ def test_slopes_are_the_derivatives(logits: list[float]) -> None:
 
 @pytest.mark.parametrize("name", LOSSES)
 @pytest.mark.parametrize("logit", [-1e4, 1e4])
-def test_extreme_logits_overflow_neither_value_nor_slope(name: str, logit: float) -> None:
+def test_extreme_logits_overflow_neither_value_nor_slope(name, logit):
     real, fake = (torch.full((1, 2), sign * logit).requires_grad_() for sign in (1, -1))
     values = torch.stack([discriminator_loss(name, real, fake), generator_loss(name, fake)])
     slopes = [
@@ -130,7 +128,7 @@ def test_extreme_logits_overflow_neither_value_nor_slope(name: str, logit: float
 
 
 @pytest.mark.parametrize("name", LOSSES)
-def test_both_players_pull_the_generated_logit_apart(name: str) -> None:
+def test_both_players_pull_the_generated_logit_apart(name):
     """Descending, the discriminator lowers it and raises the real one; the generator raises it."""
     real, fake = (torch.zeros(1, 1).requires_grad_() for _ in range(2))
     d_real, d_fake = torch.autograd.grad(discriminator_loss(name, real, fake).sum(), [real, fake])
@@ -141,7 +139,7 @@ def test_both_players_pull_the_generated_logit_apart(name: str) -> None:
         assert d_fake.item() > 0
 
 
-def test_the_generator_learns_from_a_winning_discriminator_only_when_not_saturating() -> None:
+def test_the_generator_learns_from_a_winning_discriminator_only_when_not_saturating():
     slopes = {}
     for name in ("minimax", "nonsaturating"):
         fake = torch.full((1, 1), -20.0).requires_grad_()
@@ -167,7 +165,7 @@ def critic_of(weight: Tensor, images: Tensor) -> Tensor:
     return (images.flatten(-3) @ weight).tanh().sum(-1)
 
 
-def test_gradient_penalty_is_the_loop_over_nodes_and_images() -> None:
+def test_gradient_penalty_is_the_loop_over_nodes_and_images():
     """Gulrajani et al. 2017, algorithm 1, line 7, with each gradient taken on its own."""
     weight, real, fake, share_NB = random_penalty_case()
     wanted = []
@@ -184,7 +182,7 @@ def test_gradient_penalty_is_the_loop_over_nodes_and_images() -> None:
     torch.testing.assert_close(got, torch.stack([torch.as_tensor(w) for w in wanted]))
 
 
-def test_gradient_penaltys_own_gradient_is_that_of_finite_differences() -> None:
+def test_gradient_penaltys_own_gradient_is_that_of_finite_differences():
     weight, real, fake, share_NB = random_penalty_case()
 
     def penalty(weight: Tensor) -> Tensor:
@@ -193,7 +191,7 @@ def test_gradient_penaltys_own_gradient_is_that_of_finite_differences() -> None:
     assert torch.autograd.gradcheck(penalty, weight.requires_grad_())
 
 
-def test_gradient_penalty_does_not_reach_the_generator() -> None:
+def test_gradient_penalty_does_not_reach_the_generator():
     weight, real, fake, share_NB = random_penalty_case()
     fake.requires_grad_()
     penalty = gradient_penalty(
@@ -203,7 +201,7 @@ def test_gradient_penalty_does_not_reach_the_generator() -> None:
     assert not slope.any()
 
 
-def test_gradient_penalty_of_a_dead_critic_has_a_finite_slope() -> None:
+def test_gradient_penalty_of_a_dead_critic_has_a_finite_slope():
     """The norm has no derivative at 0, where a critic that ignores its input stands."""
     weight, real, fake, share_NB = random_penalty_case()
     weight = torch.zeros_like(weight).requires_grad_()
@@ -213,11 +211,11 @@ def test_gradient_penalty_of_a_dead_critic_has_a_finite_slope() -> None:
     assert slope.isfinite().all()
 
 
-def test_two_losses_have_a_penalty() -> None:
+def test_two_losses_have_a_penalty():
     assert [name for name, value in LOSSES.items() if value.penalty] == ["wgan-gp", "relativistic"]
 
 
-def test_an_unknown_loss_names_the_nearest() -> None:
+def test_an_unknown_loss_names_the_nearest():
     with pytest.raises(ConfigError, match=r"`hing`.*did you mean `hinge`"):
         loss("hing")
 
@@ -225,7 +223,7 @@ def test_an_unknown_loss_names_the_nearest() -> None:
 @pytest.mark.parametrize("name", LOSSES)
 @pytest.mark.parametrize("share", [0.0, 0.8])
 @pytest.mark.thinned
-def test_a_share_of_what_is_real_may_be_generated(name: str, share: float) -> None:
+def test_a_share_of_what_is_real_may_be_generated(name, share):
     """The loss where real images and the same generated ones are mixed and called real."""
     usual, game = loss(name), relative(loss(name), share)
     real, fake = torch.randn(2, 50, generator=torch.Generator().manual_seed(1)).double()
@@ -237,7 +235,7 @@ def test_a_share_of_what_is_real_may_be_generated(name: str, share: float) -> No
     assert game.fooling is usual.fooling
 
 
-def test_the_best_odds_are_never_below_the_share() -> None:
+def test_the_best_odds_are_never_below_the_share():
     """Of densities p and q they are `(1 - a) p / q + a`, where the loss's derivative is 0."""
     p, q, share = 0.02, 0.7, 0.8
     logit = torch.tensor((1 - share) * p / q + share, dtype=torch.float64).log()

@@ -153,22 +153,20 @@ def check_gradient(system: System, k: int, dtype: torch.dtype) -> None:
 @pytest.mark.parametrize("setup", SETUPS)
 @pytest.mark.parametrize("kind", PAIRS)
 @pytest.mark.thinned
-def test_the_generators_gradient_is_that_of_the_whole(
-    kind: str, setup: str, dtype: torch.dtype
-) -> None:
+def test_the_generators_gradient_is_that_of_the_whole(kind, setup, dtype):
     """What comes of feedback and one backward pass is the mean loss's gradient (algorithm 4)."""
     (pair, conditional), (seeds, k) = PAIRS[kind], SETUPS[setup]
     check_gradient(System(pair, seeds, conditional=conditional, dtype=dtype), k, dtype)
 
 
 @pytest.mark.parametrize("game", [name for name in LOSSES if not LOSSES[name].is_paired])
-def test_the_gradient_is_right_for_every_loss(game: str) -> None:
+def test_the_gradient_is_right_for_every_loss(game):
     check_gradient(System(DIGITS, [1, 2, 3], game=game), 2, torch.float64)
 
 
 @pytest.mark.parametrize("dtype", BOUND, ids=str)
 @pytest.mark.parametrize("setup", ["equal discriminators, k = 1", "distinct discriminators, k = n"])
-def test_the_gradient_is_right_for_the_thesiss_convolutions(setup: str, dtype: torch.dtype) -> None:
+def test_the_gradient_is_right_for_the_thesiss_convolutions(setup, dtype):
     """Batch norm in the generator, mini-batch discrimination and class outputs beyond it."""
     seeds, k = SETUPS[setup]
     pair = narrowed(model("cnn-mnist"))
@@ -177,7 +175,7 @@ def test_the_gradient_is_right_for_the_thesiss_convolutions(setup: str, dtype: t
 
 
 @pytest.mark.parametrize("kind", PAIRS)
-def test_equal_discriminators_on_one_batch_give_the_centralised_gradient(kind: str) -> None:
+def test_equal_discriminators_on_one_batch_give_the_centralised_gradient(kind):
     """However many they are: the division by n is in it, and that by b no second time."""
     pair, conditional = PAIRS[kind]
     alone = System(pair, [7], conditional=conditional)
@@ -188,7 +186,7 @@ def test_equal_discriminators_on_one_batch_give_the_centralised_gradient(kind: s
         assert relative_error(got, centralised) < 1e-12
 
 
-def test_batches_share_a_pass_unless_samples_are_coupled() -> None:
+def test_batches_share_a_pass_unless_samples_are_coupled():
     """Batch norm takes the statistics of each batch, as if it were generated alone."""
     together, apart = System(DIGITS, [1, 2]), System(CONV, [1, 2])
     for system, tapes in ((together, 1), (apart, 3)):
@@ -199,7 +197,7 @@ def test_batches_share_a_pass_unless_samples_are_coupled() -> None:
         assert made.labels_KB.shape == (3, 5)
 
 
-def test_batches_are_made_of_the_next_latents_in_turn() -> None:
+def test_batches_are_made_of_the_next_latents_in_turn():
     """Simulator and daemons get the same images from the same stream, many at a time or few."""
     one, other = System(DIGITS, [1]), System(DIGITS, [1])
     with torch.inference_mode():
@@ -209,7 +207,7 @@ def test_batches_are_made_of_the_next_latents_in_turn() -> None:
     torch.testing.assert_close(at_once.images, torch.cat([made.images for made in apart]))
 
 
-def test_batches_made_again_are_those_of_the_generator_as_it_is_now() -> None:
+def test_batches_made_again_are_those_of_the_generator_as_it_is_now():
     """The gradient is taken where the generator is; how late it is counts from the first time."""
     system = System(DIGITS, [1, 2])
     with torch.inference_mode():
@@ -224,7 +222,7 @@ def test_batches_made_again_are_those_of_the_generator_as_it_is_now() -> None:
 
 
 @pytest.mark.parametrize("game", ["nonsaturating", "wgan-gp"])
-def test_all_steps_of_a_discriminator_see_the_same_two_batches(game: str) -> None:
+def test_all_steps_of_a_discriminator_see_the_same_two_batches(game):
     """Thesis, algorithm 3: what is received and drawn is kept for all L steps."""
     rng = np.random.default_rng(0)
     shape = (2, 5, *DIGITS.image_shape)
@@ -259,7 +257,7 @@ def test_all_steps_of_a_discriminator_see_the_same_two_batches(game: str) -> Non
     assert not torch.equal(losses[0].fake.logits, losses[1].fake.logits)
 
 
-def test_feedback_changes_no_discriminator() -> None:
+def test_feedback_changes_no_discriminator():
     system = System(CONV, [1, 2])
     before = [tensor.clone() for tensor in system.critics.player.tensors]
     system.gradient(1, [0, 0])
@@ -273,9 +271,7 @@ def test_feedback_changes_no_discriminator() -> None:
         lambda k: st.tuples(st.just(k), st.lists(st.integers(0, k - 1), min_size=1, max_size=8))
     )
 )
-def test_feedback_is_the_mean_over_discriminators_summed_per_batch(
-    given_: tuple[int, list[int]],
-) -> None:
+def test_feedback_is_the_mean_over_discriminators_summed_per_batch(given_):
     batches, judged = given_
     feedback = np.random.default_rng(0).normal(size=(len(judged), 2, 1, 3, 3))
     wanted = np.zeros((batches, 2, 1, 3, 3))
@@ -287,7 +283,7 @@ def test_feedback_is_the_mean_over_discriminators_summed_per_batch(
     np.testing.assert_allclose(merged.numpy(), wanted, rtol=1e-12, atol=1e-15)
 
 
-def test_only_those_who_judged_the_same_batch_are_made_one() -> None:
+def test_only_those_who_judged_the_same_batch_are_made_one():
     """Three of five judged the second batch: what is made of them counts as three fifths."""
     feedback = [torch.full((2, 1, 2, 2), value) for value in (1.0, 7.0, 3.0, 2.0, 900.0)]
     got = combined(feedback, [0, 1, 0, 1, 1], 3, lambda rows: rows.median(0).values)
@@ -295,15 +291,13 @@ def test_only_those_who_judged_the_same_batch_are_made_one() -> None:
 
 
 @given(st.integers(1, 10_000), st.floats(0, 1, exclude_min=True))
-def test_at_least_one_value_is_kept_and_never_more_than_there_are(
-    values: int, share: float
-) -> None:
+def test_at_least_one_value_is_kept_and_never_more_than_there_are(values, share):
     kept = kept_values(values, share)
     assert 1 <= kept <= values
     assert kept == 1 or abs(kept - share * values) < 1
 
 
-def test_rounding_keeps_no_further_value() -> None:
+def test_rounding_keeps_no_further_value():
     """0.07 times 100 is more than 7 in binary."""
     assert [kept_values(100, share) for share in (0.001, 0.07, 0.29, 0.57, 0.999, 1)] == (
         [1, 7, 29, 57, 100, 100]
@@ -311,7 +305,7 @@ def test_rounding_keeps_no_further_value() -> None:
 
 
 @given(st.integers(0, 2**32), st.floats(0.01, 1))
-def test_the_largest_values_are_kept_where_they_were(seed: int, share: float) -> None:
+def test_the_largest_values_are_kept_where_they_were(seed, share):
     feedback = torch.from_numpy(np.random.default_rng(seed).normal(size=(3, 1, 4, 4)))
     values, positions = sparse(feedback, share)
     assert len(values) == len(positions) == kept_values(48, share)
@@ -326,7 +320,7 @@ def test_the_largest_values_are_kept_where_they_were(seed: int, share: float) ->
         assert feedback[kept].abs().min() >= feedback[~kept].abs().max()
 
 
-def test_all_of_a_feedback_is_the_feedback() -> None:
+def test_all_of_a_feedback_is_the_feedback():
     feedback = torch.randn(2, 1, 3, 3, generator=torch.Generator().manual_seed(0))
     assert torch.equal(dense(*sparse(feedback, 1), feedback.shape), feedback)
     assert math.prod(feedback.shape) == kept_values(feedback.numel(), 1)

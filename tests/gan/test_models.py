@@ -46,7 +46,7 @@ BUFFERS = {
 
 
 @pytest.mark.parametrize("name", MODELS)
-def test_parameter_counts(name: str) -> None:
+def test_parameter_counts(name):
     pair = model(name)
     assert (pair.generator.parameters, pair.discriminator.parameters) == COUNTS[name]
     assert pair.generator.size - pair.generator.parameters == BUFFERS.get(name, 0)
@@ -75,7 +75,7 @@ def pair_outputs(pair: Model, training: bool) -> tuple[torch.Tensor, torch.Tenso
 @pytest.mark.parametrize(
     ("name", "training"), [*((name, False) for name in MODELS), *((name, True) for name in BUFFERS)]
 )
-def test_images_and_logits(name: str, training: bool) -> None:
+def test_images_and_logits(name, training):
     pair = model(name)
     images, logits = pair_outputs(pair, training)
     assert images.shape == (2, 3, *pair.image_shape)
@@ -86,7 +86,7 @@ def test_images_and_logits(name: str, training: bool) -> None:
 
 
 @pytest.mark.parametrize("name", MODELS)
-def test_a_model_knows_its_name_and_usual_settings(name: str) -> None:
+def test_a_model_knows_its_name_and_usual_settings(name):
     pair = model(name)
     assert pair.name == name
     assert 1 < pair.batch_size <= 100
@@ -95,17 +95,17 @@ def test_a_model_knows_its_name_and_usual_settings(name: str) -> None:
     assert pair.networks == {"G": pair.generator, "D": pair.discriminator}
 
 
-def test_digests_tell_the_models_apart_and_are_stable_between_calls() -> None:
+def test_digests_tell_the_models_apart_and_are_stable_between_calls():
     assert len({model(name).digest() for name in MODELS}) == len(MODELS)
     assert all(model(name).digest() == model(name).digest() for name in MODELS)
 
 
-def test_every_data_set_has_a_usual_model() -> None:
+def test_every_data_set_has_a_usual_model():
     assert set(USUAL_MODEL) == {"digits", "mnist", "cifar10", "folder", "sites", "own"}
     assert set(USUAL_MODEL.values()) <= set(MODELS)
 
 
-def test_an_unknown_model_names_the_nearest() -> None:
+def test_an_unknown_model_names_the_nearest():
     with pytest.raises(ConfigError, match="did you mean `mlp-mnist`"):
         model("mlp-mnits")
 

@@ -28,7 +28,7 @@ def rng(seed: int = 0) -> np.random.Generator:
     return np.random.default_rng(seed)
 
 
-def test_parameters_come_first_in_layer_order_then_buffers() -> None:
+def test_parameters_come_first_in_layer_order_then_buffers():
     roles = [(slot.role, slot.shape) for slot in NETWORK.slots]
     assert roles == [
         ("weight", (3, 8)),
@@ -50,7 +50,7 @@ def test_parameters_come_first_in_layer_order_then_buffers() -> None:
     assert NETWORK.size == NETWORK.parameters + 2 * 8 + 2 * 3
 
 
-def test_views_share_the_vectors_memory() -> None:
+def test_views_share_the_vectors_memory():
     vector_NP = torch.zeros(2, NETWORK.size)
     views = NETWORK.views(vector_NP)
     for number, view in enumerate(views):
@@ -64,14 +64,14 @@ def test_views_share_the_vectors_memory() -> None:
 
 
 @given(st.integers(1, 4), st.integers(0, 2**32 - 1))
-def test_views_put_together_again_are_the_vector(nodes: int, seed: int) -> None:
+def test_views_put_together_again_are_the_vector(nodes, seed):
     vector_NP = torch.from_numpy(rng(seed).normal(size=(nodes, NETWORK.size)))
     views = NETWORK.views(vector_NP)
     assert [view.shape for view in views] == [(nodes, *slot.shape) for slot in NETWORK.slots]
     assert torch.equal(torch.cat([view.flatten(1) for view in views], dim=1), vector_NP)
 
 
-def test_a_vector_of_another_size_is_our_own_mistake() -> None:
+def test_a_vector_of_another_size_is_our_own_mistake():
     with pytest.raises(AssertionError):
         NETWORK.views(torch.zeros(2, NETWORK.size + 1))
 
@@ -96,7 +96,7 @@ def reference_module(views: list[torch.Tensor]) -> nn.Sequential:
 
 
 @pytest.mark.parametrize("training", [True, False])
-def test_apply_gives_every_layer_its_own_tensors(training: bool) -> None:
+def test_apply_gives_every_layer_its_own_tensors(training):
     """Two nodes with batch norm in the middle against torch modules, buffers included."""
     vector_NP = torch.from_numpy(rng().uniform(0.1, 1, (2, NETWORK.size))).float()
     before = vector_NP.clone()
@@ -112,7 +112,7 @@ def test_apply_gives_every_layer_its_own_tensors(training: bool) -> None:
     assert torch.equal(vector_NP, before) is not training
 
 
-def test_digest_tells_shapes_and_order_apart_and_nothing_else() -> None:
+def test_digest_tells_shapes_and_order_apart_and_nothing_else():
     assert Network((Linear(3, 4), relu())).digest() == Network((Linear(3, 4), relu())).digest()
     others = [
         Network((Linear(3, 4), tanh())),
@@ -126,12 +126,12 @@ def test_digest_tells_shapes_and_order_apart_and_nothing_else() -> None:
     assert len(digests) == len(others) + 1
 
 
-def test_a_digest_is_the_same_on_every_machine() -> None:
+def test_a_digest_is_the_same_on_every_machine():
     """Peers compare digests in the handshake: neither hash seeds nor addresses may enter."""
     assert Network((Linear(3, 4), relu())).digest() == "67dad8631b83d71d"
 
 
-def test_a_network_is_a_value() -> None:
+def test_a_network_is_a_value():
     assert dataclasses.replace(NETWORK) == NETWORK
     with pytest.raises(dataclasses.FrozenInstanceError):
         NETWORK.layers = ()  # type: ignore[misc]
@@ -154,7 +154,7 @@ def slots_of(init: Init) -> list[tuple[int, int, str, np.ndarray]]:
     ]
 
 
-def test_he_weights_are_normal_with_the_leaky_relus_gain() -> None:
+def test_he_weights_are_normal_with_the_leaky_relus_gain():
     """He et al. 2015, eq. 15: variance 2 / ((1 + 0.2²) fan_in)."""
     for fan_in, _, role, values in slots_of("he"):
         if role == "weight":
@@ -165,7 +165,7 @@ def test_he_weights_are_normal_with_the_leaky_relus_gain() -> None:
             assert (scaled**4).mean() == pytest.approx(3, abs=10 * error)
 
 
-def test_glorot_weights_fill_their_interval_evenly() -> None:
+def test_glorot_weights_fill_their_interval_evenly():
     """Glorot and Bengio 2010, eq. 16."""
     for fan_in, fan_out, role, values in slots_of("glorot"):
         if role == "weight":
@@ -176,26 +176,26 @@ def test_glorot_weights_fill_their_interval_evenly() -> None:
 
 
 @pytest.mark.parametrize("init", ["he", "glorot"])
-def test_what_is_no_weight_starts_at_zero_or_one(init: Init) -> None:
+def test_what_is_no_weight_starts_at_zero_or_one(init):
     constants = {role: set(values) for _, _, role, values in slots_of(init) if role != "weight"}
     assert constants == {"bias": {0.0}, "scale": {1.0}, "running_mean": {0.0}, "running_var": {1.0}}
 
 
 @pytest.mark.parametrize("init", ["he", "glorot"])
-def test_an_initial_vector_follows_from_its_stream(init: Init) -> None:
+def test_an_initial_vector_follows_from_its_stream(init):
     vector = NETWORK.initial_vector(rng(7), init)
     assert (vector.shape, vector.dtype) == ((NETWORK.size,), torch.float32)
     assert torch.equal(vector, NETWORK.initial_vector(rng(7), init))
     assert not torch.equal(vector, NETWORK.initial_vector(rng(8), init))
 
 
-def test_one_stream_gives_two_networks_different_values() -> None:
+def test_one_stream_gives_two_networks_different_values():
     """Generator and discriminator take turns on one stream."""
     shared = rng()
     first, second = (Network((Linear(3, 4),)).initial_vector(shared, "he") for _ in range(2))
     assert not torch.equal(first, second)
 
 
-def test_only_batch_norm_asks_for_several_samples() -> None:
+def test_only_batch_norm_asks_for_several_samples():
     pair = model("cnn-mnist-ch4")
     assert (pair.generator.batch_min, pair.discriminator.batch_min) == (2, 1)

@@ -38,7 +38,7 @@ def inputs(nodes: int) -> Tensor:
 
 
 @pytest.mark.parametrize("rows", [slice(0, 4), slice(1, 3), slice(2, 3)], ids=str)
-def test_a_player_takes_its_rows_and_gives_them_back(rows: slice) -> None:
+def test_a_player_takes_its_rows_and_gives_them_back(rows):
     whole = vectors()
     before = whole.clone()
     player = player_of(whole[rows])
@@ -51,7 +51,7 @@ def test_a_player_takes_its_rows_and_gives_them_back(rows: slice) -> None:
     assert torch.equal(whole, expected)
 
 
-def test_a_player_takes_its_rows_as_they_are_at_that_time() -> None:
+def test_a_player_takes_its_rows_as_they_are_at_that_time():
     """Somebody may have mixed them since the last round."""
     whole = vectors()
     player = player_of(whole[1:3])
@@ -62,7 +62,7 @@ def test_a_player_takes_its_rows_as_they_are_at_that_time() -> None:
 
 
 @pytest.mark.parametrize("places", [[1, 3], [0], [0, 1, 2, 3]], ids=str)
-def test_a_player_takes_some_of_its_rows(places: list[int]) -> None:
+def test_a_player_takes_some_of_its_rows(places):
     whole, expected = vectors(), vectors()
     player = Player(NETWORK, whole, Adam(1e-2, 0.5, 0.999))
     player.load(places)
@@ -75,7 +75,7 @@ def test_a_player_takes_some_of_its_rows(places: list[int]) -> None:
     assert torch.equal(whole, expected)
 
 
-def test_nodes_have_one_count_of_steps_until_some_train_without_the_others() -> None:
+def test_nodes_have_one_count_of_steps_until_some_train_without_the_others():
     player = player_of(vectors())
     player.store()
     player.steps = 5
@@ -86,7 +86,7 @@ def test_nodes_have_one_count_of_steps_until_some_train_without_the_others() -> 
         assert player.steps
 
 
-def test_a_lone_node_is_trained_where_it_lies() -> None:
+def test_a_lone_node_is_trained_where_it_lies():
     """A daemon copies nothing."""
     alone = vectors(1)
     player = player_of(alone)
@@ -94,7 +94,7 @@ def test_a_lone_node_is_trained_where_it_lies() -> None:
         assert tensor.data_ptr() == view.data_ptr()
 
 
-def test_descent_is_one_step_of_torchs_adam_on_the_sum_of_the_passes() -> None:
+def test_descent_is_one_step_of_torchs_adam_on_the_sum_of_the_passes():
     """With a further gradient of every tensor; all of a layer's are taken before it moves."""
     whole, reference = vectors(), vectors()
     player = player_of(whole)
@@ -118,7 +118,7 @@ def test_descent_is_one_step_of_torchs_adam_on_the_sum_of_the_passes() -> None:
         torch.testing.assert_close(mine, leaf.detach(), rtol=1e-6, atol=1e-6)
 
 
-def test_moments_and_steps_go_on_from_round_to_round() -> None:
+def test_moments_and_steps_go_on_from_round_to_round():
     """Two rounds of one step are one round of two, whatever happens to the networks between."""
 
     def trained(*rounds: int) -> Tensor:
@@ -137,7 +137,7 @@ def test_moments_and_steps_go_on_from_round_to_round() -> None:
     assert not torch.equal(trained(2), trained(1))
 
 
-def test_steps_that_are_set_are_those_that_training_goes_on_from() -> None:
+def test_steps_that_are_set_are_those_that_training_goes_on_from():
     """A discriminator that moves takes them along: Adam's corrections depend on them."""
     rows = with_moments(vectors())
     player = Player(NETWORK, rows, Adam(1e-2, 0.5, 0.999))
@@ -171,7 +171,7 @@ def play(player: Player, steps: int) -> None:
     player.store()
 
 
-def test_moments_that_travel_lie_behind_the_vector() -> None:
+def test_moments_that_travel_lie_behind_the_vector():
     """Training is the same; those of running statistics stay 0."""
     plain_NP, rows_NE = vectors(), with_moments(vectors())
     for rows in (plain_NP, rows_NE):
@@ -186,7 +186,7 @@ def test_moments_that_travel_lie_behind_the_vector() -> None:
     assert (second_NP >= 0).all()
 
 
-def test_moments_that_were_changed_are_those_that_training_goes_on_with() -> None:
+def test_moments_that_were_changed_are_those_that_training_goes_on_with():
     """Whoever mixes changes them in place: with huge second moments, nothing moves."""
     rows_NE = with_moments(vectors())
     player = Player(NETWORK, rows_NE, Adam(1e-2, 0.5, 0.999))
@@ -199,7 +199,7 @@ def test_moments_that_were_changed_are_those_that_training_goes_on_with() -> Non
     assert (second_NP[:, : NETWORK.parameters] > 9e29).all()
 
 
-def test_a_lone_nodes_moments_are_trained_where_they_lie() -> None:
+def test_a_lone_nodes_moments_are_trained_where_they_lie():
     rows_1E = with_moments(vectors(1))
     player = player_of(rows_1E)
     for part_1P, moments in zip(
@@ -210,7 +210,7 @@ def test_a_lone_nodes_moments_are_trained_where_they_lie() -> None:
 
 
 @pytest.mark.parametrize("travels", [False, True])
-def test_who_forgets_is_as_new(travels: bool) -> None:
+def test_who_forgets_is_as_new(travels):
     rows = with_moments(vectors()) if travels else vectors()
     player = Player(NETWORK, rows, Adam(1e-2, 0.5, 0.999))
     play(player, 3)
@@ -222,7 +222,7 @@ def test_who_forgets_is_as_new(travels: bool) -> None:
     assert torch.equal(rows[:, : NETWORK.size], fresh_NP)
 
 
-def test_a_running_mean_follows_what_is_trained_and_copies_statistics() -> None:
+def test_a_running_mean_follows_what_is_trained_and_copies_statistics():
     """Against the recurrence, over two rounds; mixing in between moves the network alone.
 
     The first steps look back over less than the decay says.
@@ -252,7 +252,7 @@ def test_a_running_mean_follows_what_is_trained_and_copies_statistics() -> None:
             mixed_NP.copy_(mixed_NP.flip(0))
 
 
-def test_pull_reaches_the_inputs_and_changes_no_weight() -> None:
+def test_pull_reaches_the_inputs_and_changes_no_weight():
     whole = vectors()
     player = player_of(whole)
     before = [tensor.clone() for tensor in player.tensors[: NETWORK.trained]]
@@ -267,7 +267,7 @@ def test_pull_reaches_the_inputs_and_changes_no_weight() -> None:
     assert all(map(torch.equal, player.tensors, before))
 
 
-def test_what_no_gradient_needs_is_not_kept_unless_it_is_asked_for() -> None:
+def test_what_no_gradient_needs_is_not_kept_unless_it_is_asked_for():
     """Memory that was just used is the fastest there is."""
     before: list[weakref.ref[Tensor]] = []
     kept: list[bool] = []
@@ -290,7 +290,7 @@ def test_what_no_gradient_needs_is_not_kept_unless_it_is_asked_for() -> None:
 
 
 @pytest.mark.parametrize("ema", [0.0, 0.5])
-def test_corrections_are_added_and_networks_pulled_back(ema: float) -> None:
+def test_corrections_are_added_and_networks_pulled_back(ema):
     """What is trained alone; movements behind the networks are left as they are."""
     own, trained = vectors(), NETWORK.parameters
     moves, corrections, anchors = own + 1, own + 2, own + 3

@@ -8,7 +8,7 @@ import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings, told_settings
 from p2pgan.gan import hardware
-from p2pgan.gan.hardware import Precision, cores, products_in
+from p2pgan.gan.hardware import cores, products_in
 from p2pgan.plan import device_check
 from p2pgan.plan.defaults import with_settings
 from tools.studies.precision import Bfloat16ByRounding
@@ -25,7 +25,7 @@ def switches() -> list[bool]:
 
 
 @pytest.mark.parametrize(("precision", "value"), [("float32", False), ("tf32", True)])
-def test_switches_are_set_and_set_back(precision: Precision, value: bool) -> None:
+def test_switches_are_set_and_set_back(precision, value):
     """By default convolutions would be rounded too; and others in the process keep their own."""
     before = switches()
     with products_in(precision):
@@ -33,7 +33,7 @@ def test_switches_are_set_and_set_back(precision: Precision, value: bool) -> Non
     assert switches() == before
 
 
-def test_switches_are_set_back_after_an_error() -> None:
+def test_switches_are_set_back_after_an_error():
     before = switches()
     with pytest.raises(RuntimeError), products_in("tf32"):
         raise RuntimeError

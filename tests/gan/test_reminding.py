@@ -5,12 +5,11 @@ import pytest
 import torch
 
 from p2pgan.gan.judges import Reminder
-from p2pgan.gan.model import Model
 from tests.gan.pairs import CONV, DIGITS
 
 
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=["mlp", "batch norm"])
-def test_the_gradient_is_that_of_the_mean_square_difference(pair: Model) -> None:
+def test_the_gradient_is_that_of_the_mean_square_difference(pair):
     network, rng = pair.generator, np.random.default_rng(3)
     then_1P, now_1P = (network.initial_vector(rng, "he").double()[None] for _ in range(2))
     z_KBZ = torch.from_numpy(rng.normal(size=(2, 5, pair.latent)))

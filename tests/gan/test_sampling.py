@@ -18,7 +18,7 @@ def rng(seed: int = 0) -> np.random.Generator:
 
 
 @pytest.fixture
-def normed() -> Model:
+def normed():
     """A tiny pair whose generator has batch norm, and classes."""
     generator = Network((Linear(5, 4), BatchNorm(4), tanh(), Reshape((1, 2, 2))))
     discriminator = Network((Reshape((4,)), Linear(4, 4)))
@@ -40,7 +40,7 @@ def draw(rng: np.random.Generator, latent: int, batch: int, classes: int = 0) ->
     return next(source.draws(range(1), 1, batch)).z_NBZ
 
 
-def test_images_are_the_generators_of_the_streams_latents() -> None:
+def test_images_are_the_generators_of_the_streams_latents():
     pair = model("mlp-digits")
     vector_P = pair.generator.initial_vector(rng(), "he")
     z = draw(rng(3), pair.latent, 7)
@@ -52,7 +52,7 @@ def test_images_are_the_generators_of_the_streams_latents() -> None:
     assert torch.equal(got, wanted[0])
 
 
-def test_a_large_sample_is_made_in_parts_and_is_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_large_sample_is_made_in_parts_and_is_the_same(monkeypatch):
     pair = model("mlp-digits")
     vector_P = pair.generator.initial_vector(rng(), "he")
     whole = sampling.images(pair, vector_P, 11, rng(3))
@@ -61,21 +61,21 @@ def test_a_large_sample_is_made_in_parts_and_is_the_same(monkeypatch: pytest.Mon
     torch.testing.assert_close(sampling.images(pair, vector_P, 8, rng(3)), whole[:8])
 
 
-def test_sampling_changes_nothing_of_the_network(normed: Model) -> None:
+def test_sampling_changes_nothing_of_the_network(normed):
     vector_P = normed.generator.initial_vector(rng(), "he")
     before = vector_P.clone()
     sampling.images(normed, vector_P, 9, rng())
     assert torch.equal(vector_P, before)
 
 
-def test_an_image_does_not_depend_on_the_others_of_its_sample(normed: Model) -> None:
+def test_an_image_does_not_depend_on_the_others_of_its_sample(normed):
     """Running statistics, not those of the batch."""
     vector_P = normed.generator.initial_vector(rng(), "he")
     many = sampling.images(normed, vector_P, 9, rng(1))
     torch.testing.assert_close(sampling.images(normed, vector_P, 2, rng(1)), many[:2])
 
 
-def test_conditional_images_ask_for_classes(normed: Model) -> None:
+def test_conditional_images_ask_for_classes(normed):
     vector_P = normed.generator.initial_vector(rng(), "he")
     z = draw(rng(1), 5, 6, classes=3)
     wanted = normed.generator.apply(normed.generator.views(vector_P[None]), z, training=False)[0]
@@ -83,7 +83,7 @@ def test_conditional_images_ask_for_classes(normed: Model) -> None:
     assert not torch.equal(sampling.images(normed, vector_P, 6, rng(1)), wanted)
 
 
-def test_images_may_be_trained_on(normed: Model) -> None:
+def test_images_may_be_trained_on(normed):
     """They are plain tensors, as another network's training data need to be."""
     images = sampling.images(normed, normed.generator.initial_vector(rng(), "he"), 2, rng())
     weight = torch.ones(4, requires_grad=True)

@@ -66,7 +66,7 @@ def sparse_gradients(rng: np.random.Generator) -> list[np.ndarray]:
 
 
 @pytest.mark.parametrize("rule", ["none", "delay", "parameter"])
-def test_steps_are_divided_as_a_naive_count_says(rule: StalenessRule) -> None:
+def test_steps_are_divided_as_a_naive_count_says(rule):
     """Sixty updates of workers that have read up to a dozen updates ago."""
     rng = np.random.default_rng(3)
     server = Server(rule)
@@ -80,7 +80,7 @@ def test_steps_are_divided_as_a_naive_count_says(rule: StalenessRule) -> None:
     assert np.abs(server.values[0]).max() > RATE
 
 
-def test_the_rules_part_where_updates_are_late_and_sparse() -> None:
+def test_the_rules_part_where_updates_are_late_and_sparse():
     """Otherwise the test above would show nothing."""
     ends = []
     for rule in ("none", "delay", "parameter"):
@@ -93,7 +93,7 @@ def test_the_rules_part_where_updates_are_late_and_sparse() -> None:
     assert not torch.allclose(ends[1], ends[2])
 
 
-def test_a_gradient_in_time_takes_the_full_step() -> None:
+def test_a_gradient_in_time_takes_the_full_step():
     for rule in ("none", "delay", "parameter"):
         rng, server = np.random.default_rng(1), Server(rule)
         for _ in range(5):
@@ -103,7 +103,7 @@ def test_a_gradient_in_time_takes_the_full_step() -> None:
             torch.testing.assert_close(server.tensors[0], before - step)
 
 
-def test_a_reading_stays_what_it_was() -> None:
+def test_a_reading_stays_what_it_was():
     """It is kept with the batches while the generator goes on."""
     server = Server("parameter")
     reading, _ = since = server.read()
@@ -114,7 +114,7 @@ def test_a_reading_stays_what_it_was() -> None:
     assert all((counts == 1).all() for counts in server.read()[0].touched)
 
 
-def test_only_the_rule_per_parameter_keeps_counts() -> None:
+def test_only_the_rule_per_parameter_keeps_counts():
     for rule in ("none", "delay"):
         assert Server(rule).read()[0].touched == ()
 
@@ -143,11 +143,11 @@ def trained(rule: StalenessRule | None, late: int = 0) -> Tensor:
 
 
 @pytest.mark.parametrize("late", [0, 3])
-def test_without_a_rule_it_is_adam_to_the_bit(late: int) -> None:
+def test_without_a_rule_it_is_adam_to_the_bit(late):
     assert torch.equal(trained("none", late), trained(None))
 
 
-def test_adams_late_steps_are_shorter_by_the_delay() -> None:
+def test_adams_late_steps_are_shorter_by_the_delay():
     """The step is divided and not the gradient, of whose size Adam makes nothing."""
     before = NETWORK.initial_vector(np.random.default_rng(0), "he")[None]
     in_time, late = trained("delay", 0), trained("delay", 4)
@@ -155,6 +155,6 @@ def test_adams_late_steps_are_shorter_by_the_delay() -> None:
     assert (late - before).norm() < 0.6 * (in_time - before).norm()
 
 
-def test_dense_gradients_are_as_late_as_all_their_parameters() -> None:
+def test_dense_gradients_are_as_late_as_all_their_parameters():
     """Where every update touches every value, both rules are one."""
     torch.testing.assert_close(trained("parameter", 3), trained("delay", 3))

@@ -48,7 +48,7 @@ def shown(found: Stores, count: int, node: int = 0) -> Tensor:
     return torch.stack([batch.images[node, :, 0, 0, 0] for batch in mixed])
 
 
-def test_replay_shows_the_own_generator_at_the_wanted_share() -> None:
+def test_replay_shows_the_own_generator_at_the_wanted_share():
     found = stores(StoreSettings(images=6, share=0.3))
     found.replay(0, generator(0))
     (store, _) = found._stores
@@ -66,7 +66,7 @@ def test_replay_shows_the_own_generator_at_the_wanted_share() -> None:
     assert replaced / (100 * BATCH) == pytest.approx(0.3, abs=0.04)  # five standard errors
 
 
-def test_images_are_those_of_the_generator_as_it_is() -> None:
+def test_images_are_those_of_the_generator_as_it_is():
     """Without classes the latents are those that `sampling.images` draws."""
     store = Store(origin_of("0"), np.zeros(1, np.int64), np.random.default_rng(3))
     found = Stores(DIGITS, StoreSettings(images=5, share=0.5), [store])
@@ -77,14 +77,14 @@ def test_images_are_those_of_the_generator_as_it_is() -> None:
     assert (packet.images.numpy() == to_uint8(wanted.numpy())).all()
 
 
-def test_generators_are_asked_for_what_their_node_knows() -> None:
+def test_generators_are_asked_for_what_their_node_knows():
     found = stores(StoreSettings(images=50, share=None), classes=(0, 2, 2, 2))
     labels = np.frombuffer(found.pack(0, generator(0), 1), np.uint8, 50, offset=8)
     assert set(labels) == {0, 2}
     assert (labels == 2).sum() > (labels == 0).sum()
 
 
-def test_each_origin_counts_as_much_as_the_own_shard() -> None:
+def test_each_origin_counts_as_much_as_the_own_shard():
     found = stores(StoreSettings(images=4, share=None))
     for node, value in (("1", 10), ("2", 20), ("3", 30)):
         found.take(0, packed(node, value))
@@ -94,7 +94,7 @@ def test_each_origin_counts_as_much_as_the_own_shard() -> None:
     assert list(counts.values()) == pytest.approx([0.25] * 4, abs=0.035)
 
 
-def test_what_is_shown_does_not_depend_on_how_much_is_taken_at_a_time() -> None:
+def test_what_is_shown_does_not_depend_on_how_much_is_taken_at_a_time():
     whole, parts = (stores(StoreSettings(images=4, share=0.5)) for _ in "ab")
     for found in (whole, parts):
         found.take(0, packed("1", 10))
@@ -103,7 +103,7 @@ def test_what_is_shown_does_not_depend_on_how_much_is_taken_at_a_time() -> None:
     assert torch.equal(shown(whole, 63), taken)
 
 
-def test_newer_images_of_an_origin_replace_older_ones_and_the_own_are_not_taken() -> None:
+def test_newer_images_of_an_origin_replace_older_ones_and_the_own_are_not_taken():
     found = stores(StoreSettings(images=4, share=0.9))
     found.take(0, packed("0", 50))
     assert (shown(found, 2) == 5).all()
@@ -113,7 +113,7 @@ def test_newer_images_of_an_origin_replace_older_ones_and_the_own_are_not_taken(
     assert (low, high) == (pytest.approx(20 / 127.5 - 1), 5.0)
 
 
-def test_whoever_invents_origins_fills_no_memory() -> None:
+def test_whoever_invents_origins_fills_no_memory():
     found = stores(StoreSettings(images=4, share=None, passes_on=True))
     for number in range(ORIGINS_MAX + 20):
         found.take(0, packed(f"liar {number}", 1))
@@ -123,7 +123,7 @@ def test_whoever_invents_origins_fills_no_memory() -> None:
     assert len(store.sent) <= ORIGINS_MAX + 1
 
 
-def test_images_are_made_once_and_passed_on_in_turn() -> None:
+def test_images_are_made_once_and_passed_on_in_turn():
     found = stores(StoreSettings(images=4, share=None, passes_on=True))
     own = found.pack(0, generator(0), 1)
     assert found.pack(0, generator(1), 2) == own, "the generator has moved on, its images have not"
@@ -134,7 +134,7 @@ def test_images_are_made_once_and_passed_on_in_turn() -> None:
     assert sent == [others[0], *others, own, others[0], others[0]]
 
 
-def test_or_made_anew_in_each_round_and_no_others_are_sent() -> None:
+def test_or_made_anew_in_each_round_and_no_others_are_sent():
     found = stores(StoreSettings(images=4, share=None))
     found.take(0, packed("1", 10))
     first, again, later = (found.pack(0, generator(0), round_) for round_ in (1, 1, 2))
@@ -143,26 +143,26 @@ def test_or_made_anew_in_each_round_and_no_others_are_sent() -> None:
     assert len(first) == packet_bytes(CONV, 4) == 8 + 4 + 4 * 16
 
 
-def test_a_class_that_there_is_not_does_no_harm() -> None:
+def test_a_class_that_there_is_not_does_no_harm():
     found = stores(StoreSettings(images=3, share=0.9))
     found.take(0, packed("1", 10, images=3, label=200))
     (batch,) = found.mixed(grey(1), [0, 1], (1, BATCH))
     assert set(batch.labels_NB[0].tolist()) <= {CONV.classes - 1, 7}
 
 
-def test_a_share_of_nothing_is_nothing() -> None:
+def test_a_share_of_nothing_is_nothing():
     found = stores(StoreSettings(images=4, share=0.0))
     found.take(0, packed("1", 10))
     assert (shown(found, 2) == 5).all()
 
 
-def test_a_generator_that_has_diverged_makes_grey_images() -> None:
+def test_a_generator_that_has_diverged_makes_grey_images():
     found = stores(StoreSettings(images=4, share=0.5))
     data = found.pack(0, torch.full_like(generator(0), torch.nan), 1)
     assert set(data[12:]) == {128}
 
 
-def test_a_store_goes_on_where_another_stood() -> None:
+def test_a_store_goes_on_where_another_stood():
     first, second = (stores(StoreSettings(images=4, share=None, passes_on=True)) for _ in "ab")
     first.take(0, packed("1", 10))
     first.pack(0, generator(0), 1)
@@ -175,6 +175,6 @@ def test_a_store_goes_on_where_another_stood() -> None:
         assert second.pack(0, generator(9), round_) == first.pack(0, generator(9), round_)
 
 
-def test_what_is_of_another_size_is_refused() -> None:
+def test_what_is_of_another_size_is_refused():
     with pytest.raises(ValueError, match="wrong size"):
         stores(StoreSettings(images=4, share=None)).take(0, packed("1", 10, images=5))

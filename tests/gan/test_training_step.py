@@ -31,9 +31,7 @@ def some(outputs: int) -> Logits:
 @pytest.mark.parametrize("name", LOSSES)
 @pytest.mark.parametrize("part", ["real", "fake", "fooling"])
 @pytest.mark.parametrize(("outputs", "conditional"), [(1, False), (4, False), (4, True)])
-def test_gradients_are_those_of_the_value(
-    name: str, part: str, outputs: int, conditional: bool
-) -> None:
+def test_gradients_are_those_of_the_value(name, part, outputs, conditional):
     """In every logit, the class outputs among them: 0 there unless training is conditional."""
     curve: Curve = getattr(loss(name), part)
     seen = some(outputs)
@@ -46,7 +44,7 @@ def test_gradients_are_those_of_the_value(
     assert conditional or not got[..., 1:].any()
 
 
-def test_values_of_many_steps_are_those_of_each() -> None:
+def test_values_of_many_steps_are_those_of_each():
     """Losses are computed once for a whole round."""
     steps = [some(4), some(4)]
     stacked = Logits(
@@ -93,7 +91,7 @@ class NoWaiting(TorchDispatchMode):  # type: ignore[no-untyped-call]
         return func(*args, **(kwargs or {}))
 
 
-def test_the_dispatch_mode_sees_a_wait() -> None:
+def test_the_dispatch_mode_sees_a_wait():
     with NoWaiting(), pytest.raises(AssertionError, match="waits for the device"):  # type: ignore[no-untyped-call]
         torch.ones(()).item()
 
@@ -101,7 +99,7 @@ def test_the_dispatch_mode_sees_a_wait() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["nonsaturating", "wgan-gp"])
 @pytest.mark.parametrize("model_name", ["mlp-digits", "cnn-mnist"])
-def test_an_iteration_never_waits_for_the_device(model_name: str, name: str) -> None:
+def test_an_iteration_never_waits_for_the_device(model_name, name):
     """On a GPU a round is queued ahead; one value read back would drain the queue each time."""
     pair = model(model_name)
     block, feed = make_block(pair, name), make_feed(pair)
@@ -114,8 +112,8 @@ def test_an_iteration_never_waits_for_the_device(model_name: str, name: str) -> 
     ("model_name", "passes"), [("mlp-digits", [2 * BATCH]), ("cnn-mnist", [BATCH, BATCH])]
 )
 def test_real_and_generated_images_share_a_pass_unless_samples_are_coupled(
-    model_name: str, passes: list[int], monkeypatch: pytest.MonkeyPatch
-) -> None:
+    model_name, passes, monkeypatch
+):
     pair = model(model_name)
     block, seen = make_block(pair, "hinge"), []
 
@@ -138,7 +136,7 @@ def test_real_and_generated_images_share_a_pass_unless_samples_are_coupled(
     assert seen == [*passes, BATCH]  # the last one is the generator's
 
 
-def test_an_iteration_takes_as_many_discriminator_steps_as_configured() -> None:
+def test_an_iteration_takes_as_many_discriminator_steps_as_configured():
     pair = model("mlp-digits")
     with torch.no_grad():
         judged, _ = make_block(pair, "hinge", steps=3).iterate(make_feed(pair))

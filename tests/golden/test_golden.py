@@ -5,7 +5,6 @@ import json
 import math
 import sys
 from pathlib import Path
-from types import ModuleType
 
 import pytest
 
@@ -16,7 +15,7 @@ TOOL = HERE.parents[1] / "tools" / "make_golden.py"
 
 
 @pytest.fixture(scope="module")
-def tool() -> ModuleType:
+def tool():
     spec = importlib.util.spec_from_file_location("make_golden", TOOL)
     assert spec is not None
     assert spec.loader is not None
@@ -27,7 +26,7 @@ def tool() -> ModuleType:
 
 
 @pytest.mark.always
-def test_training_gives_the_recorded_curves(tool: ModuleType) -> None:
+def test_training_gives_the_recorded_curves(tool):
     """If you meant to change training, record anew with `tools/make_golden.py` and say why."""
     assert tool.check(HERE) == []
 
@@ -35,18 +34,18 @@ def test_training_gives_the_recorded_curves(tool: ModuleType) -> None:
 @pytest.mark.always
 @pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize("name", make_golden_joint.RUNS)
-def test_the_default_model_gives_the_recorded_run(name: str) -> None:
+def test_the_default_model_gives_the_recorded_run(name):
     """If you meant to change it, record anew with `tools/make_golden_joint.py` and say why."""
     differences = make_golden_joint.differences(name)
     assert max(differences.values()) < make_golden_joint.TOLERANCE, differences
 
 
-def test_every_recorded_curve_is_compared(tool: ModuleType) -> None:
+def test_every_recorded_curve_is_compared(tool):
     assert {path.stem for path in HERE.glob("*.json")} == set(tool.SETTINGS)
 
 
 @pytest.mark.slow
-def test_curves_that_differ_or_miss_are_named(tool: ModuleType, tmp_path: Path) -> None:
+def test_curves_that_differ_or_miss_are_named(tool, tmp_path):
     for path in HERE.glob("*.json"):
         recorded = json.loads(path.read_text())
         if path.stem == "gossip":
@@ -57,18 +56,18 @@ def test_curves_that_differ_or_miss_are_named(tool: ModuleType, tmp_path: Path) 
 
 
 @pytest.mark.slow
-def test_what_is_written_passes_the_check(tool: ModuleType, tmp_path: Path) -> None:
+def test_what_is_written_passes_the_check(tool, tmp_path):
     tool.write(tmp_path)
     assert tool.check(tmp_path) == []
 
 
 @pytest.mark.slow
-def test_the_tolerance_is_far_above_rounding(tool: ModuleType) -> None:
+def test_the_tolerance_is_far_above_rounding(tool):
     """Else another processor's kernels would fail the check."""
     assert tool.measured_sensitivity() < tool.TOLERANCE / 5
 
 
-def test_differences(tool: ModuleType) -> None:
+def test_differences(tool):
     curve = {"loss_d": [1.0, 2.0], "consensus_G": [0.0]}
     assert tool.difference(curve, curve) == 0
     assert tool.difference(curve, curve | {"loss_d": [1.0, 2.02]}) == pytest.approx(0.01)

@@ -48,7 +48,7 @@ def exchange(
     return vectors
 
 
-def test_names() -> None:
+def test_names():
     gossip = {"gossip", "gossip-ind", "gosgd", "push-sum", "ad-psgd"}
     gossip |= {"gossip-sites", "gossip-swap", "gossip-samples", "gossip-feedback"}
     others = {"gossipgrad", "braintorrent", "fl-gan", "asgd", "adacomp", "md-gan"}
@@ -59,7 +59,7 @@ def test_names() -> None:
 
 
 @pytest.mark.parametrize("name", ALGORITHMS)
-def test_no_network_is_exchanged_twice(name: str) -> None:
+def test_no_network_is_exchanged_twice(name):
     """Where discriminators judge the images of neighbors, and in `gossip-sites`, they stay."""
     value = algorithm(name)
     nets = [net for group in (*value.groups, value.swapped) for net in group]
@@ -68,18 +68,18 @@ def test_no_network_is_exchanged_twice(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["standalone", "centralised"])
-def test_who_shares_nothing_keeps_the_own_networks(name: str) -> None:
+def test_who_shares_nothing_keeps_the_own_networks(name):
     vectors = exchange(algorithm(name), COMPLETE, ExchangeConfig(), rounds=3)
     assert all(torch.equal(vectors[net], some_vectors(8)[net]) for net in NETS)
 
 
-def test_gossip_draws_for_both_networks_at_once() -> None:
+def test_gossip_draws_for_both_networks_at_once():
     for seed in range(10):
         w = matrices(algorithm("gossip"), COMPLETE, ExchangeConfig(), seed)
         np.testing.assert_array_equal(w["G"], w["D"])
 
 
-def test_gossip_ind_draws_for_each_network_on_its_own() -> None:
+def test_gossip_ind_draws_for_each_network_on_its_own():
     """Over many exchanges a generator's source says nothing about its discriminator's."""
     together = 0
     for seed in range(200):
@@ -88,7 +88,7 @@ def test_gossip_ind_draws_for_each_network_on_its_own() -> None:
     assert together / (200 * 8) == pytest.approx(1 / 7, abs=0.03)
 
 
-def test_fl_gan_takes_the_mean_of_everybody_whatever_the_overlay() -> None:
+def test_fl_gan_takes_the_mean_of_everybody_whatever_the_overlay():
     alone: Neighbors = [[] for _ in range(8)]
     vectors = exchange(algorithm("fl-gan"), alone, ExchangeConfig(draw="push"), rounds=1)
     for net in NETS:
@@ -97,7 +97,7 @@ def test_fl_gan_takes_the_mean_of_everybody_whatever_the_overlay() -> None:
 
 
 @pytest.mark.parametrize("name", ["gossip", "gossip-ind"])
-def test_two_nodes_with_a_forced_exchange_are_fl_gan_bit_for_bit(name: str) -> None:
+def test_two_nodes_with_a_forced_exchange_are_fl_gan_bit_for_bit(name):
     """Thesis, section 4.2: for n = 2 all methods that share coincide."""
     forced = ExchangeConfig(fixed_points=False)
     pair: Neighbors = [[1], [0]]
@@ -108,14 +108,14 @@ def test_two_nodes_with_a_forced_exchange_are_fl_gan_bit_for_bit(name: str) -> N
 
 @pytest.mark.parametrize("name", ["gossip", "gossip-ind"])
 @pytest.mark.parametrize("kind", ["permutation", "push"])
-def test_gossip_alone_brings_the_nodes_together(name: str, kind: str) -> None:
+def test_gossip_alone_brings_the_nodes_together(name, kind):
     config = ExchangeConfig(draw="push" if kind == "push" else "permutation")
     vectors = exchange(algorithm(name), COMPLETE, config, rounds=40)
     for net in NETS:
         assert consensus_distance(vectors[net]) < 1e-3 * consensus_distance(some_vectors(8)[net])
 
 
-def test_auto_is_a_permutation_in_lockstep_and_a_push_at_ones_own_pace() -> None:
+def test_auto_is_a_permutation_in_lockstep_and_a_push_at_ones_own_pace():
     gossip, stream = algorithm("gossip"), np.random.default_rng(0)
     lockstep = gossip.draw(ExchangeConfig(), lockstep=True)
     daemons = gossip.draw(ExchangeConfig(), lockstep=False)
@@ -126,12 +126,12 @@ def test_auto_is_a_permutation_in_lockstep_and_a_push_at_ones_own_pace() -> None
     assert sum(at_own_pace) == 20 * 8
 
 
-def test_the_fanout_is_the_number_of_pushes() -> None:
+def test_the_fanout_is_the_number_of_pushes():
     draw = algorithm("gossip").draw(ExchangeConfig(draw="push", fanout=3), lockstep=True)
     assert sum(len(a) for a in draw(COMPLETE, np.random.default_rng(0))) == 3 * 8
 
 
-def test_fixed_points_are_as_configured() -> None:
+def test_fixed_points_are_as_configured():
     stream = np.random.default_rng(0)
     draws = {
         allowed: algorithm("gossip").draw(ExchangeConfig(fixed_points=allowed), lockstep=True)
@@ -142,24 +142,24 @@ def test_fixed_points_are_as_configured() -> None:
     assert kept[True] / 50 == pytest.approx(1, abs=0.5)  # a random permutation keeps one on average
 
 
-def test_daemons_cannot_agree_on_a_permutation() -> None:
+def test_daemons_cannot_agree_on_a_permutation():
     with pytest.raises(ConfigError, match=r"`push` or `auto`, got `permutation`"):
         algorithm("gossip").draw(ExchangeConfig(draw="permutation"), lockstep=False)
 
 
-def test_who_makes_a_mean_of_whole_networks() -> None:
+def test_who_makes_a_mean_of_whole_networks():
     federated = [name for name, value in ALGORITHMS.items() if value.is_federated]
     assert federated == ["fl-gan", "asgd", "adacomp"]
 
 
 @pytest.mark.parametrize("name", ["gosgd", "push-sum", "ad-psgd"])
-def test_what_has_weights_or_pairs_is_one_group(name: str) -> None:
+def test_what_has_weights_or_pairs_is_one_group(name):
     value = algorithm(name)
     assert value.groups == (("G", "D"),)
     assert value.merging != "average"
 
 
-def test_weights_and_chances_are_of_pushes() -> None:
+def test_weights_and_chances_are_of_pushes():
     """Under a permutation all weights would stay 1; explicitly asked for, it is drawn."""
     stream = np.random.default_rng(0)
     auto, permuted = ExchangeConfig(), ExchangeConfig(draw="permutation")
@@ -176,7 +176,7 @@ def test_weights_and_chances_are_of_pushes() -> None:
         assert not any(algorithm(name).draw(unlikely, lockstep=True)(COMPLETE, stream))
 
 
-def test_pairs_are_drawn_in_lockstep_and_asked_elsewhere() -> None:
+def test_pairs_are_drawn_in_lockstep_and_asked_elsewhere():
     """A daemon's last step pushes, whatever the training did."""
     stream = np.random.default_rng(0)
     drawn = algorithm("ad-psgd").draw(ExchangeConfig(), lockstep=True)(COMPLETE, stream)

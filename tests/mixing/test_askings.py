@@ -21,7 +21,7 @@ COMPLETE = [[other for other in range(5) if other != node] for node in range(5)]
     st.integers(1, 6),
     st.integers(0, 2**32),
 )
-def test_nobody_asks_a_neighbor_twice(neighbors: list[list[int]], count: int, seed: int) -> None:
+def test_nobody_asks_a_neighbor_twice(neighbors, count, seed):
     turns_TN = in_turns(neighbors, count, np.random.default_rng(seed))
     assert turns_TN.shape == (count, len(neighbors))
     for turn_N in turns_TN:
@@ -32,13 +32,13 @@ def test_nobody_asks_a_neighbor_twice(neighbors: list[list[int]], count: int, se
         assert set(others) <= set(neighbors[node])
 
 
-def test_nobody_asks_itself_where_there_are_neighbors_left() -> None:
+def test_nobody_asks_itself_where_there_are_neighbors_left():
     turns_TN = in_turns(COMPLETE, 6, np.random.default_rng(0))
     assert not (turns_TN[:4] == np.arange(5)).any()
     assert (turns_TN[4:] == np.arange(5)).all()
 
 
-def test_all_neighbors_are_asked_alike() -> None:
+def test_all_neighbors_are_asked_alike():
     rng = np.random.default_rng(0)
     counts_NN = np.zeros((5, 5))
     for _ in range(2000):

@@ -75,33 +75,33 @@ def symmetric_arrivals(draw: st.DrawFn) -> Arrivals:
 
 
 @pytest.mark.parametrize(("arrivals", "weight"), [(0, 1.0), (1, 0.5), (2, 1 / 3), (9, 0.1)])
-def test_everyone_present_weighs_the_same(arrivals: int, weight: float) -> None:
+def test_everyone_present_weighs_the_same(arrivals, weight):
     assert arrival_weight(arrivals) == pytest.approx(weight)
 
 
-def test_no_arrivals_are_the_identity() -> None:
+def test_no_arrivals_are_the_identity():
     np.testing.assert_array_equal(mixing_matrix([[], [], []]).toarray(), np.eye(3))
 
 
-def test_a_permutation_is_half_oneself_and_half_the_other() -> None:
+def test_a_permutation_is_half_oneself_and_half_the_other():
     """`(I + P_σ) / 2`, where a fixed point keeps its own."""
     p = np.array([[0, 1, 0, 0], [0, 0, 1, 0], [1, 0, 0, 0], [0, 0, 0, 1]])
     w_NN = mixing_matrix([[1], [2], [0], []]).toarray()
     np.testing.assert_array_equal(w_NN, (np.eye(4) + p) / 2)
 
 
-def test_everyone_is_the_coordinators_mean() -> None:
+def test_everyone_is_the_coordinators_mean():
     arrivals = everyone([[]] * 5, np.random.default_rng(0))
     np.testing.assert_allclose(mixing_matrix(arrivals).toarray(), np.ones((5, 5)) / 5, rtol=1e-15)
 
 
-def test_several_arrivals_and_none_in_one_exchange() -> None:
+def test_several_arrivals_and_none_in_one_exchange():
     wanted = np.array([[1 / 3, 1 / 3, 1 / 3], [0, 1, 0], [1 / 2, 0, 1 / 2]])
     np.testing.assert_allclose(mixing_matrix([[2, 1], [], [0]]).toarray(), wanted, rtol=1e-15)
 
 
 @given(any_arrivals())
-def test_the_matrix_is_its_definition_and_has_no_other_weights(arrivals: Arrivals) -> None:
+def test_the_matrix_is_its_definition_and_has_no_other_weights(arrivals):
     """Whether a node's own index is among its arrivals or not: its own vector counts once."""
     w_NN = mixing_matrix(arrivals)
     np.testing.assert_array_equal(w_NN.toarray(), dense(arrivals))
@@ -110,23 +110,21 @@ def test_the_matrix_is_its_definition_and_has_no_other_weights(arrivals: Arrival
 
 
 @given(any_arrivals())
-def test_equal_rows_are_held_once(arrivals: Arrivals) -> None:
+def test_equal_rows_are_held_once(arrivals):
     rows, wanted = unique_rows(mixing_matrix(arrivals)), dense(arrivals)
     assert rows.w_MN.shape[0] == len(np.unique(wanted, axis=0))
     np.testing.assert_array_equal(rows.w_MN.toarray()[rows.row_of_N], wanted)
 
 
 @given(st.lists(st.integers(0, 5), min_size=6, max_size=6))
-def test_a_vector_is_copied_bit_for_bit_and_one_that_diverged_reaches_its_takers_alone(
-    sources: list[int],
-) -> None:
+def test_a_vector_is_copied_bit_for_bit_and_one_that_diverged_reaches_its_takers_alone(sources):
     vectors_NP = vectors(6)
     vectors_NP[2] = float("nan")
     got = mixed(copying_rows(sources), vectors_NP)
     assert got.numpy().tobytes() == vectors_NP[sources].numpy().tobytes()
 
 
-def test_who_changes_places_keeps_a_share_of_its_own() -> None:
+def test_who_changes_places_keeps_a_share_of_its_own():
     w_NN, row_of_N = swapping_rows([1, 0, 2], 0.25)
     assert w_NN.toarray()[row_of_N].tolist() == [[0.25, 0.75, 0], [0.75, 0.25, 0], [0, 0, 1]]
     whole = swapping_rows([1, 0, 2], 0.0)
@@ -134,19 +132,19 @@ def test_who_changes_places_keeps_a_share_of_its_own() -> None:
     assert whole.w_MN.nnz == 3, "a weight of 0 would let a vector that has diverged through"
 
 
-def test_everyone_is_one_row_however_many_they_are() -> None:
+def test_everyone_is_one_row_however_many_they_are():
     """n² weights of a coordinator's mean would be gigabytes for 10,000 nodes."""
     rows = mixing_rows(everyone([[]] * 10_000, np.random.default_rng(0)))
     assert rows.w_MN.shape == (1, 10_000)
     assert not rows.row_of_N.any()
 
 
-def test_a_range_of_others_leaves_the_own_vector_its_weight() -> None:
+def test_a_range_of_others_leaves_the_own_vector_its_weight():
     wanted = [[1 / 3, 1 / 3, 1 / 3], [0, 1, 0], [0, 0, 1]]
     assert mixing_matrix([range(1, 3), [], []]).toarray().tolist() == wanted
 
 
-def test_unique_rows_leave_out_stored_zeros_and_the_matrix_alone() -> None:
+def test_unique_rows_leave_out_stored_zeros_and_the_matrix_alone():
     """A zero that is stored would let a vector that is no number through."""
     given_w = csr_array(([0.0, 1.0, 1.0], [0, 1, 1], [0, 2, 3]), shape=(2, 2))
     rows = unique_rows(given_w)
@@ -157,7 +155,7 @@ def test_unique_rows_leave_out_stored_zeros_and_the_matrix_alone() -> None:
 
 @pytest.mark.always
 @given(any_arrivals(), st.integers(0, 2**32 - 1))
-def test_weighted_sums_are_rows_of_the_product(arrivals: Arrivals, seed: int) -> None:
+def test_weighted_sums_are_rows_of_the_product(arrivals, seed):
     """More vectors than rows, and rows on their own give what they give among others."""
     w_NN, given_NP = mixing_matrix(arrivals), vectors(len(arrivals), seed)
     sums_NP = weighted_sums(w_NN, given_NP)
@@ -168,9 +166,7 @@ def test_weighted_sums_are_rows_of_the_product(arrivals: Arrivals, seed: int) ->
 
 
 @pytest.mark.parametrize("at_once", [1, 4, 12, 40, 41])
-def test_long_vectors_are_mixed_to_their_last_value(
-    monkeypatch: pytest.MonkeyPatch, at_once: int
-) -> None:
+def test_long_vectors_are_mixed_to_their_last_value(monkeypatch, at_once):
     """Vectors are mixed some columns at a time: 1, 1, 3, 10 and 10 of 10."""
     monkeypatch.setattr(rules_module, "VALUES_AT_ONCE", at_once)
     arrivals: Arrivals = [[1, 2], range(4), [], [0]]
@@ -186,7 +182,7 @@ def test_long_vectors_are_mixed_to_their_last_value(
     assert consensus_distance(before) == pytest.approx(distance, rel=1e-12)
 
 
-def test_a_part_of_the_columns_is_mixed_as_in_the_whole() -> None:
+def test_a_part_of_the_columns_is_mixed_as_in_the_whole():
     """Several processes may share the columns among them."""
     rows, before = mixing_rows([[1], [2], [0, 1]]), vectors(3, parameters=10)
     parts = before.clone()
@@ -196,7 +192,7 @@ def test_a_part_of_the_columns_is_mixed_as_in_the_whole() -> None:
 
 
 @given(any_arrivals())
-def test_matrices_are_row_stochastic(arrivals: Arrivals) -> None:
+def test_matrices_are_row_stochastic(arrivals):
     w_NN = mixing_matrix(arrivals)
     assert w_NN.dtype == np.float64
     np.testing.assert_allclose(w_NN.sum(1), 1, rtol=1e-12)
@@ -206,7 +202,7 @@ def test_matrices_are_row_stochastic(arrivals: Arrivals) -> None:
 
 @pytest.mark.always
 @given(any_arrivals(), st.integers(0, 2**32 - 1))
-def test_mix_is_the_matrix_product(arrivals: Arrivals, seed: int) -> None:
+def test_mix_is_the_matrix_product(arrivals, seed):
     rows, before = mixing_rows(arrivals), vectors(len(arrivals), seed)
     wanted = dense(arrivals) @ before.double().numpy()
     np.testing.assert_allclose(mixed(rows, before).numpy(), wanted, rtol=1e-5, atol=1e-6)
@@ -214,7 +210,7 @@ def test_mix_is_the_matrix_product(arrivals: Arrivals, seed: int) -> None:
 
 
 @given(st.integers(1, 6), st.integers(0, 2**32 - 1))
-def test_mix_takes_any_matrix(nodes: int, seed: int) -> None:
+def test_mix_takes_any_matrix(nodes, seed):
     w_NN = np.random.default_rng(seed).dirichlet(np.ones(nodes), size=nodes)
     before = vectors(nodes, seed)
     wanted = w_NN @ before.double().numpy()
@@ -222,7 +218,7 @@ def test_mix_takes_any_matrix(nodes: int, seed: int) -> None:
     np.testing.assert_allclose(after.numpy(), wanted, rtol=1e-5, atol=1e-6)
 
 
-def test_mix_works_in_place_for_those_who_hold_views() -> None:
+def test_mix_works_in_place_for_those_who_hold_views():
     matrix = vectors(3)
     row = matrix[1]
     wanted = (matrix[1] + matrix[2]) / 2
@@ -231,7 +227,7 @@ def test_mix_works_in_place_for_those_who_hold_views() -> None:
 
 
 @given(any_arrivals())
-def test_who_hears_nothing_keeps_every_bit(arrivals: Arrivals) -> None:
+def test_who_hears_nothing_keeps_every_bit(arrivals):
     before = vectors(len(arrivals))
     silent = [node for node, sources in enumerate(arrivals) if not {*sources} - {node}]
     after = mixed(mixing_rows(arrivals), before)
@@ -239,7 +235,7 @@ def test_who_hears_nothing_keeps_every_bit(arrivals: Arrivals) -> None:
 
 
 @given(any_arrivals())
-def test_a_node_that_has_diverged_reaches_only_those_who_hear_from_it(arrivals: Arrivals) -> None:
+def test_a_node_that_has_diverged_reaches_only_those_who_hear_from_it(arrivals):
     """As among daemons. In a plain product `0 * inf` would spoil everybody."""
     before = vectors(len(arrivals))
     before[0] = float("nan")
@@ -249,7 +245,7 @@ def test_a_node_that_has_diverged_reaches_only_those_who_hear_from_it(arrivals: 
 
 
 @given(any_arrivals(), st.integers(0, 2**32 - 1))
-def test_a_daemons_merge_is_its_row_of_the_simulators_mix(arrivals: Arrivals, seed: int) -> None:
+def test_a_daemons_merge_is_its_row_of_the_simulators_mix(arrivals, seed):
     before = vectors(len(arrivals), seed)
     together = mixed(mixing_rows(arrivals), before)
     for node, sources in enumerate(arrivals):
@@ -259,7 +255,7 @@ def test_a_daemons_merge_is_its_row_of_the_simulators_mix(arrivals: Arrivals, se
 
 
 @given(st.permutations(range(4)))
-def test_a_merge_does_not_depend_on_who_came_first(order: list[int]) -> None:
+def test_a_merge_does_not_depend_on_who_came_first(order):
     arrived = vectors(4)
     first, second = vectors(1, 9)[0], vectors(1, 9)[0]
     merge(first, [Incoming(vector) for vector in arrived])
@@ -267,14 +263,14 @@ def test_a_merge_does_not_depend_on_who_came_first(order: list[int]) -> None:
     torch.testing.assert_close(first, second, rtol=1e-6, atol=1e-6)
 
 
-def test_a_merge_leaves_what_arrived_alone() -> None:
+def test_a_merge_leaves_what_arrived_alone():
     own, arrived = vectors(1)[0], list(vectors(2, 1))
     before = [vector.clone() for vector in arrived]
     merge(own, [Incoming(vector) for vector in arrived])
     assert all(torch.equal(a, b) for a, b in zip(arrived, before, strict=True))
 
 
-def test_a_merge_of_nothing_keeps_every_bit() -> None:
+def test_a_merge_of_nothing_keeps_every_bit():
     own = vectors(1)[0]
     before = own.clone()
     merge(own, [])
@@ -282,7 +278,7 @@ def test_a_merge_of_nothing_keeps_every_bit() -> None:
 
 
 @given(st.permutations(range(6)), st.integers(0, 2**32 - 1))
-def test_a_permutation_keeps_the_mean_of_all(order: list[int], seed: int) -> None:
+def test_a_permutation_keeps_the_mean_of_all(order, seed):
     """Its matrix is doubly stochastic: nothing of what the nodes learned is lost."""
     w_NN = mixing_matrix([[j] if i != j else [] for i, j in enumerate(order)])
     np.testing.assert_allclose(w_NN.sum(0), 1)
@@ -291,16 +287,14 @@ def test_a_permutation_keeps_the_mean_of_all(order: list[int], seed: int) -> Non
 
 
 @given(symmetric_arrivals(), st.integers(0, 2**32 - 1))
-def test_consensus_distance_never_grows_under_symmetric_mixing(
-    arrivals: Arrivals, seed: int
-) -> None:
+def test_consensus_distance_never_grows_under_symmetric_mixing(arrivals, seed):
     w_NN, before = mixing_matrix(arrivals), vectors(len(arrivals), seed)
     np.testing.assert_array_equal(w_NN.toarray(), w_NN.toarray().T)
     assert consensus_distance(mixed(w_NN, before)) <= consensus_distance(before) * (1 + 1e-6)
 
 
 @given(any_arrivals(), st.integers(0, 2**32 - 1))
-def test_relabelling_before_or_after_mixing_is_the_same(arrivals: Arrivals, seed: int) -> None:
+def test_relabelling_before_or_after_mixing_is_the_same(arrivals, seed):
     order = np.random.default_rng(seed).permutation(len(arrivals))  # new i was order[i]
     new_name = {int(old): new for new, old in enumerate(order)}
     relabelled = [[new_name[source] for source in arrivals[old]] for old in order]
@@ -311,19 +305,19 @@ def test_relabelling_before_or_after_mixing_is_the_same(arrivals: Arrivals, seed
 
 
 @given(st.integers(1, 6), st.integers(0, 2**32 - 1))
-def test_consensus_distance_is_its_formula(nodes: int, seed: int) -> None:
+def test_consensus_distance_is_its_formula(nodes, seed):
     rows = vectors(nodes, seed).double().numpy()
     centre = sum(rows) / nodes
     wanted = np.sqrt(sum(((row - centre) ** 2).sum() for row in rows) / nodes)
     assert consensus_distance(vectors(nodes, seed)) == pytest.approx(wanted, rel=1e-9)
 
 
-def test_consensus_distance_of_those_who_agree_is_zero() -> None:
+def test_consensus_distance_of_those_who_agree_is_zero():
     same = vectors(1).repeat(5, 1)
     assert consensus_distance(same) == pytest.approx(0, abs=1e-12)
 
 
-def test_consensus_distance_sees_small_differences_of_large_values() -> None:
+def test_consensus_distance_sees_small_differences_of_large_values():
     """Computed in float64: weights may agree to their last digits."""
     near = torch.full((2, 3), 1000.0)
     near[1] += 2**-10
@@ -332,7 +326,7 @@ def test_consensus_distance_sees_small_differences_of_large_values() -> None:
 
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="there is no CUDA device")
 @given(any_arrivals(), st.integers(0, 2**32 - 1))
-def test_a_gpu_mixes_as_the_cpu_does(arrivals: Arrivals, seed: int) -> None:
+def test_a_gpu_mixes_as_the_cpu_does(arrivals, seed):
     """On the vectors' own device, where parts of the columns are no tensor in one piece either."""
     rows, before = mixing_rows(arrivals), vectors(len(arrivals), seed)
     after = mixed(rows, before.cuda())
@@ -341,7 +335,7 @@ def test_a_gpu_mixes_as_the_cpu_does(arrivals: Arrivals, seed: int) -> None:
     assert consensus_distance(before.cuda()) == pytest.approx(consensus_distance(before))
 
 
-def test_after_the_coordinators_mean_everybody_agrees() -> None:
+def test_after_the_coordinators_mean_everybody_agrees():
     before = vectors(10, parameters=1000)
     after = mixed(mixing_rows(everyone([[]] * 10, np.random.default_rng(0))), before)
     torch.testing.assert_close(after, before.mean(0).expand_as(before), rtol=1e-5, atol=1e-6)
@@ -349,7 +343,7 @@ def test_after_the_coordinators_mean_everybody_agrees() -> None:
 
 
 @given(st.lists(st.floats(1e-3, 1e3), min_size=1, max_size=4), st.integers(0, 2**32 - 1))
-def test_weights_are_those_of_a_mean(weights: list[float], seed: int) -> None:
+def test_weights_are_those_of_a_mean(weights, seed):
     own, *others = vectors(len(weights) + 1, seed)
     expected = own.double() * 0.7
     for weight, other in zip(weights, others, strict=True):
@@ -361,14 +355,14 @@ def test_weights_are_those_of_a_mean(weights: list[float], seed: int) -> None:
     assert given_ == pytest.approx([weight / total for weight in weights])
 
 
-def test_weights_far_from_each_other_are_no_trouble() -> None:
+def test_weights_far_from_each_other_are_no_trouble():
     own, other = vectors(2)
     before = other.clone()
     assert merge(own, [Incoming(other, 1.0)], 2.0**-512) == [1.0]
     assert torch.equal(own, before)
 
 
-def test_differences_keep_the_sum_though_both_have_moved() -> None:
+def test_differences_keep_the_sum_though_both_have_moved():
     """Each adds half of what came less what it had sent; a third vector is averaged first."""
     sent_a, sent_b, moved_a, moved_b, third = vectors(5)
     a, b = sent_a + moved_a, sent_b + moved_b
@@ -396,8 +390,8 @@ def test_differences_keep_the_sum_though_both_have_moved() -> None:
     ],
 )
 def test_only_pairs_are_averaged_in_place_and_get_the_bits_of_the_sums(
-    rows: Rows, is_paired: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+    rows, is_paired, monkeypatch
+):
     vectors_NP = vectors(4, parameters=1001)
     vectors_NP[::2, :3] = torch.tensor([-0.0, 3e38, torch.inf])
     expected_NP = weighted_sums(rows.w_MN, vectors_NP)[rows.row_of_N]

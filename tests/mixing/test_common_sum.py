@@ -44,7 +44,7 @@ class Play:
 
 
 @pytest.mark.parametrize("count", [3, 4, 5])
-def test_the_total_is_exact(count: int) -> None:
+def test_the_total_is_exact(count):
     play = Play(NODES[:count], seed=count)
     roster = play.roster()
     parts = [
@@ -54,13 +54,13 @@ def test_the_total_is_exact(count: int) -> None:
     assert Masks.total(parts) == play.sum_of(NODES[:count]).tobytes()
 
 
-def test_a_sum_of_two_is_not_made() -> None:
+def test_a_sum_of_two_is_not_made():
     play = Play()
     with pytest.raises(AssertionError, match="single node"):
         play.masks["a"].mask(play.words["a"].tobytes(), play.roster("a", "b"))
 
 
-def test_a_key_that_is_none_is_not_accepted() -> None:
+def test_a_key_that_is_none_is_not_accepted():
     masks = Play().masks["a"]
     assert masks.accepts(Play().masks["b"].public)
     assert not any(masks.accepts(public) for public in (b"", bytes(32), b"\1" + bytes(31)))
@@ -103,7 +103,7 @@ def recovered(vectors: Sequence[np.ndarray], play: Play, seen_by: str) -> set[st
     return found
 
 
-def test_a_neighbor_recovers_nobodys_words() -> None:
+def test_a_neighbor_recovers_nobodys_words():
     """It has all masked words and keys of the sum, its own words, and takes away each mask that it
     knows; and it has the masked words of an earlier roster, which came to no sum."""
     play = Play(NODES[:4])
@@ -119,7 +119,7 @@ def test_a_neighbor_recovers_nobodys_words() -> None:
     assert recovered(seen, play, "a") == set()
 
 
-def test_who_told_keys_for_two_rosters_would_be_uncovered() -> None:
+def test_who_told_keys_for_two_rosters_would_be_uncovered():
     """The attack that the rule of one key is for, by which the search above shows that it finds
     something if there is anything."""
     play = Play(NODES[:4])
@@ -128,7 +128,7 @@ def test_who_told_keys_for_two_rosters_would_be_uncovered() -> None:
     assert recovered(sums, play, "a") == {"d"}
 
 
-def test_masks_of_other_rosters_have_nothing_in_common() -> None:
+def test_masks_of_other_rosters_have_nothing_in_common():
     """Differences of what a node says, one roster after the other, look random."""
     play = Play()
     masked = [
@@ -139,7 +139,7 @@ def test_masks_of_other_rosters_have_nothing_in_common() -> None:
         assert not np.any(one == other)
 
 
-def test_masked_words_are_as_likely_for_any_words() -> None:
+def test_masked_words_are_as_likely_for_any_words():
     """Without the key of its own mask, what a node says fits any words: bits are even."""
     zeros = bytes(8 * 20_000)
     masks, others = Masks("a", "boot", secret_of(1)), Play(("b", "c"))
@@ -148,7 +148,7 @@ def test_masked_words_are_as_likely_for_any_words() -> None:
     assert abs(bits.mean() - 0.5) < 5 * 0.5 / np.sqrt(len(bits))
 
 
-def test_a_later_life_can_tell_a_key_and_has_other_masks() -> None:
+def test_a_later_life_can_tell_a_key_and_has_other_masks():
     """As long as it has the same secret."""
     play = Play(NODES[:3])
     roster, words = play.roster(), play.words["a"].tobytes()

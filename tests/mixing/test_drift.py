@@ -27,9 +27,7 @@ def share(own_P: Tensor, sent: np.ndarray) -> float:
 
 
 @given(st.integers(0, 1000), st.floats(0.01, 0.5))
-def test_what_has_moved_by_its_threshold_since_it_was_last_sent_is_news(
-    seed: int, threshold: float
-) -> None:
+def test_what_has_moved_by_its_threshold_since_it_was_last_sent_is_news(seed, threshold):
     own = networks(seed)
     rng = np.random.default_rng(seed)
     sent = {net: own[net].numpy().astype(np.float64) for net in NETS}
@@ -46,7 +44,7 @@ def test_what_has_moved_by_its_threshold_since_it_was_last_sent_is_news(
             sent = {net: own[net].numpy().astype(np.float64) for net in NETS}
 
 
-def test_a_network_that_has_diverged_is_news() -> None:
+def test_a_network_that_has_diverged_is_news():
     own = networks(0)
     watch = Movement(own, 0.1)
     assert not watch.is_news(own)
@@ -55,7 +53,7 @@ def test_a_network_that_has_diverged_is_news() -> None:
     assert watch.is_news(own)
 
 
-def test_who_recalls_what_was_sent_goes_on_from_there() -> None:
+def test_who_recalls_what_was_sent_goes_on_from_there():
     own = networks(0)
     watch, other = Movement(own, 0.1), Movement(networks(1), 0.1)
     other.recall(watch.memory())
@@ -63,7 +61,7 @@ def test_who_recalls_what_was_sent_goes_on_from_there() -> None:
 
 
 @pytest.mark.parametrize("name", sorted(ALGORITHMS))
-def test_only_those_who_push_watch_what_they_push(name: str) -> None:
+def test_only_those_who_push_watch_what_they_push(name):
     own, config = networks(0), ExchangeConfig(threshold=0.1)
     watched: dict[str, Any] = {
         **{name: {"G", "D"} for name in ("gossip", "gossip-ind", "gosgd", "push-sum")},

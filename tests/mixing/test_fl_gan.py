@@ -37,7 +37,7 @@ def vectors(number: int, seed: int = 0) -> Tensor:
     ("fraction", "workers", "wanted"),
     [(1.0, 10, 10), (0.5, 10, 5), (0.1, 10, 1), (0.01, 10, 1), (0.34, 3, 1), (0.5, 3, 2)],
 )
-def test_how_many_make_a_round(fraction: float, workers: int, wanted: int) -> None:
+def test_how_many_make_a_round(fraction, workers, wanted):
     assert count(fraction, workers) == wanted
 
 
@@ -45,20 +45,18 @@ def test_how_many_make_a_round(fraction: float, workers: int, wanted: int) -> No
     ("made_of", "over", "workers", "wanted"),
     [(10, 1.3, 100, 13), (1, 1.3, 10, 2), (10, 1.3, 12, 12), (30, 1.1, 100, 33), (4, 1.0, 9, 4)],
 )
-def test_how_many_are_asked(made_of: int, over: float, workers: int, wanted: int) -> None:
+def test_how_many_are_asked(made_of, over, workers, wanted):
     assert asked(made_of, over, workers) == wanted
 
 
 @given(st.floats(0.001, 1), st.floats(1, 5), st.integers(1, 500))
-def test_no_fewer_are_asked_than_needed_and_no_more_than_there_are(
-    fraction: float, over: float, workers: int
-) -> None:
+def test_no_fewer_are_asked_than_needed_and_no_more_than_there_are(fraction, over, workers):
     made_of = count(fraction, workers)
     assert 1 <= made_of <= asked(made_of, over, workers) <= workers
 
 
 @given(st.integers(1, 20), st.integers(1, 25), st.integers(0, 99))
-def test_the_selected_are_distinct_and_in_order(workers: int, number: int, seed: int) -> None:
+def test_the_selected_are_distinct_and_in_order(workers, number, seed):
     names = [f"n{index}" for index in range(workers)]
     chosen = select(names, number, stream(seed, EVERYONE, "selection"))
     assert len(chosen) == min(number, workers)
@@ -66,7 +64,7 @@ def test_the_selected_are_distinct_and_in_order(workers: int, number: int, seed:
     assert chosen == select(names, number, stream(seed, EVERYONE, "selection"))
 
 
-def test_everybody_is_selected_as_often() -> None:
+def test_everybody_is_selected_as_often():
     """Each of the 10 pairs of 5, 200 times in the mean; the standard deviation is 13."""
     rng = stream(0, EVERYONE, "selection")
     pairs = Counter(tuple(select(range(5), 2, rng)) for _ in range(2000))
@@ -74,13 +72,13 @@ def test_everybody_is_selected_as_often() -> None:
     assert all(130 < times < 270 for times in pairs.values())
 
 
-def test_weights_are_in_proportion_to_samples_or_all_the_same() -> None:
+def test_weights_are_in_proportion_to_samples_or_all_the_same():
     np.testing.assert_allclose(shares([1, 3, 4], "samples"), [1 / 8, 3 / 8, 1 / 2], rtol=1e-15)
     np.testing.assert_allclose(shares([1, 3, 4], "uniform"), [1 / 3] * 3, rtol=1e-15)
 
 
 @given(st.lists(st.integers(1, 10**6), min_size=1, max_size=50))
-def test_weights_sum_to_one(samples: list[int]) -> None:
+def test_weights_sum_to_one(samples):
     for weighting in ("samples", "uniform"):
         weights_K = shares(samples, weighting)
         assert weights_K.dtype == np.float64
@@ -88,21 +86,19 @@ def test_weights_sum_to_one(samples: list[int]) -> None:
 
 
 @given(st.integers(1, 200), st.integers(1, 10**6))
-def test_equal_shards_weigh_as_if_uniform_to_the_bit(workers: int, samples: int) -> None:
+def test_equal_shards_weigh_as_if_uniform_to_the_bit(workers, samples):
     equal = shares([samples] * workers, "samples")
     assert equal.tolist() == shares([1] * workers, "uniform").tolist() == [1 / workers] * workers
 
 
 @pytest.mark.parametrize("samples", [[], [3, 0], [-1]])
-def test_nobody_and_who_has_no_data_weigh_nothing(samples: list[int]) -> None:
+def test_nobody_and_who_has_no_data_weigh_nothing(samples):
     with pytest.raises(AssertionError):
         shares(samples, "samples")
 
 
 @given(st.lists(st.integers(1, 1000), min_size=1, max_size=9), st.integers(0, 2**32 - 1))
-def test_the_mean_of_networks_is_the_old_one_plus_that_of_deltas(
-    samples: list[int], seed: int
-) -> None:
+def test_the_mean_of_networks_is_the_old_one_plus_that_of_deltas(samples, seed):
     weights_K = shares(samples, "samples")
     trained, old_P = vectors(len(samples), seed), vectors(1, seed + 1)[0]
     wanted = (weights_K[:, None] * trained.double().numpy()).sum(0)
@@ -114,7 +110,7 @@ def test_the_mean_of_networks_is_the_old_one_plus_that_of_deltas(
 
 
 @given(st.sets(st.integers(0, 7), min_size=1), st.integers(0, 2**32 - 1))
-def test_a_matrix_gets_the_mean_of_the_chosen_in_every_row(chosen: set[int], seed: int) -> None:
+def test_a_matrix_gets_the_mean_of_the_chosen_in_every_row(chosen, seed):
     """What a simulator does with all nodes is what a coordinator does with those who answer."""
     order, vectors_NP = sorted(chosen), vectors(8, seed)
     weights_K = shares([1 + index for index in order], "samples")
@@ -123,14 +119,14 @@ def test_a_matrix_gets_the_mean_of_the_chosen_in_every_row(chosen: set[int], see
     assert all(torch.equal(row_P, wanted_P) for row_P in vectors_NP)
 
 
-def test_a_diverged_network_that_nobody_chose_reaches_nobody() -> None:
+def test_a_diverged_network_that_nobody_chose_reaches_nobody():
     vectors_NP = vectors(3)
     vectors_NP[1] = float("nan")
     mix(mean_rows([0, 2], shares([5, 5], "samples"), 3), vectors_NP)
     assert vectors_NP.isfinite().all()
 
 
-def test_all_nodes_with_equal_shards_are_everyones_mean_to_the_bit() -> None:
+def test_all_nodes_with_equal_shards_are_everyones_mean_to_the_bit():
     given_rows = mixing_rows(everyone([[]] * 10, np.random.default_rng(0)))
     rows = mean_rows(range(10), shares([150] * 10, "samples"), 10)
     assert rows.w_MN.toarray().tobytes() == given_rows.w_MN.toarray().tobytes()
@@ -139,7 +135,7 @@ def test_all_nodes_with_equal_shards_are_everyones_mean_to_the_bit() -> None:
 
 @pytest.mark.parametrize("deltas", [False, True])
 @pytest.mark.parametrize("momentum", [0.0, 0.5, 0.9])
-def test_the_step_with_momentum_over_several_rounds(momentum: float, deltas: bool) -> None:
+def test_the_step_with_momentum_over_several_rounds(momentum, deltas):
     """`v <- β v + Δ; x <- x + v`, in float64."""
     server = Server(vectors(1)[0], momentum)
     x, v = server.model_P.double().numpy().copy(), np.zeros(SIZE)
@@ -152,7 +148,7 @@ def test_the_step_with_momentum_over_several_rounds(momentum: float, deltas: boo
 
 
 @pytest.mark.parametrize("deltas", [False, True])
-def test_what_is_not_trained_takes_the_plain_mean(deltas: bool) -> None:
+def test_what_is_not_trained_takes_the_plain_mean(deltas):
     server, whole = Server(vectors(1)[0], 0.9, trained=4), Server(vectors(1)[0], 0.9)
     for round_ in range(1, 4):
         mean_P = vectors(1, round_)[0]
@@ -163,14 +159,14 @@ def test_what_is_not_trained_takes_the_plain_mean(deltas: bool) -> None:
     assert not torch.allclose(whole.model_P[4:], mean_P[4:], atol=0.1)
 
 
-def test_without_momentum_the_mean_is_the_next_network_to_the_bit() -> None:
+def test_without_momentum_the_mean_is_the_next_network_to_the_bit():
     server, mean_P = Server(vectors(1)[0] * 1e6), vectors(1, 1)[0]
     server.step(mean_P)
     assert torch.equal(server.model_P, mean_P)
     assert len(server.velocity_T) == 0
 
 
-def test_a_server_that_is_restored_goes_on_as_if_nothing_had_happened() -> None:
+def test_a_server_that_is_restored_goes_on_as_if_nothing_had_happened():
     server = Server(vectors(1)[0], 0.9, 5)
     server.step(vectors(1, 1)[0])
     again = Server(server.model_P.clone(), 0.9, 5, server.velocity_T.clone())
@@ -181,7 +177,7 @@ def test_a_server_that_is_restored_goes_on_as_if_nothing_had_happened() -> None:
     assert not torch.allclose(without.model_P, server.model_P, atol=0.01)
 
 
-def test_a_velocity_of_another_size_is_refused() -> None:
+def test_a_velocity_of_another_size_is_refused():
     with pytest.raises(AssertionError):
         Server(vectors(1)[0], 0.9, 5, torch.zeros(6))
 

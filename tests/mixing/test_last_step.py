@@ -1,7 +1,6 @@
 """The election: books, merits, and whether all come to hold the same pair."""
 
 import math
-import random as random_module
 from functools import cache
 
 import networkx as nx
@@ -79,7 +78,7 @@ def rehearsed(overlay, kind):
 @pytest.mark.parametrize("overlay", OVERLAYS)
 @pytest.mark.parametrize("kind", DRAWS)
 @pytest.mark.parametrize("seed", range(4))
-def test_all_adopt_the_best_pair_that_was_judged(overlay: str, kind: str, seed: int) -> None:
+def test_all_adopt_the_best_pair_that_was_judged(overlay, kind, seed):
     draw, neighbors = DRAWS[kind], neighbors_of(OVERLAYS[overlay])
     spread = rehearsed(overlay, kind)
     voters = elect(draw, neighbors, seed, Schedule(spread))
@@ -94,7 +93,7 @@ def test_all_adopt_the_best_pair_that_was_judged(overlay: str, kind: str, seed: 
         assert voter.merit(voter.node).votes == min(JUDGING_ROUNDS, judges)
 
 
-def test_no_node_votes_for_itself_or_twice() -> None:
+def test_no_node_votes_for_itself_or_twice():
     voter = Voter("a")
     assert not voter.may_judge("a")
     assert voter.may_judge("b")
@@ -103,9 +102,7 @@ def test_no_node_votes_for_itself_or_twice() -> None:
 
 
 @given(votes, votes, votes)
-def test_merging_is_union_in_any_order_however_often(
-    first: list[Vote], second: list[Vote], third: list[Vote]
-) -> None:
+def test_merging_is_union_in_any_order_however_often(first, second, third):
     one, other = Book(), Book()
     for part in (first, second, third):
         one.merge(Book(tuple(part)))
@@ -121,7 +118,7 @@ def test_merging_is_union_in_any_order_however_often(
     assert {(v.origin, v.judge): v.score for v in one} == worst
 
 
-def test_a_copy_stays_as_it_was() -> None:
+def test_a_copy_stays_as_it_was():
     book = Book((Vote("a", "b", 1.0),))
     copied = book.copy()
     book.add(Vote("a", "c", 2.0))
@@ -157,7 +154,7 @@ def random_votes(seed: int, nodes: int = 12, harsh: float = 50.0) -> tuple[list[
     return votes, worth_N
 
 
-def test_merits_are_the_least_squares_fit() -> None:
+def test_merits_are_the_least_squares_fit():
     votes, _ = random_votes(1)
     found, wanted = merits(Book(tuple(votes))), by_normal_equations(votes)
     assert found.keys() == wanted.keys()
@@ -166,7 +163,7 @@ def test_merits_are_the_least_squares_fit() -> None:
         assert merit.votes == 5
 
 
-def test_harsh_judges_do_not_decide() -> None:
+def test_harsh_judges_do_not_decide():
     """Over many elections the winner is close to the best, whoever judged it; by mean scores it
     is not."""
     lost, lost_by_mean = [], []
@@ -180,28 +177,26 @@ def test_harsh_judges_do_not_decide() -> None:
     assert np.mean(lost) < 3 < 6 < np.mean(lost_by_mean)
 
 
-def test_a_single_lucky_vote_does_not_win() -> None:
+def test_a_single_lucky_vote_does_not_win():
     votes, _ = random_votes(2)
     best = min(merits(Book(tuple(votes))).values())
     lucky = Vote("lucky", votes[0].judge, best.score - 1)
     assert min(merits(Book((*votes, lucky))).values()).origin != "lucky"
 
 
-def test_two_nodes_choose_the_better_one() -> None:
+def test_two_nodes_choose_the_better_one():
     book = Book((Vote("a", "b", 3.0), Vote("b", "a", 2.0)))
     assert min(merits(book).values()).origin == "b"
 
 
 @given(votes, st.randoms(use_true_random=False))
-def test_merits_do_not_depend_on_the_order_of_the_votes(
-    first: list[Vote], random: random_module.Random
-) -> None:
+def test_merits_do_not_depend_on_the_order_of_the_votes(first, random):
     shuffled = list(first)
     random.shuffle(shuffled)
     assert merits(Book(tuple(first))) == merits(Book(tuple(shuffled)))
 
 
-def test_a_diverged_pair_loses_and_says_nothing_of_its_judges() -> None:
+def test_a_diverged_pair_loses_and_says_nothing_of_its_judges():
     votes, _ = random_votes(3)
     before = merits(Book(tuple(votes)))
     bad = [Vote("bad", vote.judge, WORST) for vote in votes[:3]]
@@ -210,7 +205,7 @@ def test_a_diverged_pair_loses_and_says_nothing_of_its_judges() -> None:
     assert after == before
 
 
-def test_equal_candidates_go_by_their_names() -> None:
+def test_equal_candidates_go_by_their_names():
     voter = Voter("c")
     for origin in "cba":
         voter.book.add(Vote(origin, "d", 2.0))
@@ -220,11 +215,11 @@ def test_equal_candidates_go_by_their_names() -> None:
     assert not voter.is_better("b")
 
 
-def test_nobody_takes_what_nobody_has_judged() -> None:
+def test_nobody_takes_what_nobody_has_judged():
     assert not Voter("b").is_better("a")
 
 
-def test_a_node_falls_back_on_its_own_pair() -> None:
+def test_a_node_falls_back_on_its_own_pair():
     voter = Voter("a")
     for judge in "cd":
         voter.book.add(Vote("b", judge, 1.0))
@@ -236,13 +231,13 @@ def test_a_node_falls_back_on_its_own_pair() -> None:
 
 
 @pytest.mark.parametrize("score", [math.inf, math.nan, 1e300])
-def test_a_diverged_pair_gets_the_worst_score(score: float) -> None:
+def test_a_diverged_pair_gets_the_worst_score(score):
     voter = Voter("a")
     voter.judged("b", score)
     assert list(voter.book) == [Vote("b", "a", WORST)]
 
 
-def test_the_stages_follow_each_other() -> None:
+def test_the_stages_follow_each_other():
     schedule = Schedule(2)
     stages = [schedule.stage(round_) for round_ in range(1, schedule.rounds + 1)]
     assert stages == [Stage.JUDGING] * JUDGING_ROUNDS + [Stage.COUNTING] * 2 + [Stage.SPREADING] * 2

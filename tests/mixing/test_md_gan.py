@@ -37,17 +37,17 @@ def check_places(places: Places, workers: list[str], slots: int) -> None:
     ("discriminators", "batches"),
     [(1, 1), (2, 1), (7, 1), (8, 2), (10, 2), (20, 2), (21, 3), (100, 4), (500, 6)],
 )
-def test_log_may_be_the_natural_logarithm(discriminators: int, batches: int) -> None:
+def test_log_may_be_the_natural_logarithm(discriminators, batches):
     assert batch_count("log", discriminators, "natural") == batches
     assert batches == max(1, math.floor(math.log(discriminators)))
 
 
-def test_a_number_of_batches_is_itself() -> None:
+def test_a_number_of_batches_is_itself():
     assert batch_count(3, 10) == batch_count("3", 10) == 3
 
 
 @given(st.integers(0, 500), st.integers(1, 40))
-def test_batches_are_those_of_the_thesis(slot: int, k: int) -> None:
+def test_batches_are_those_of_the_thesis(slot, k):
     """Counted from 1 there, from 0 here."""
     j = slot + 1
     judged, learnt = (j % k) + 1, ((j + 1) % k) + 1
@@ -55,7 +55,7 @@ def test_batches_are_those_of_the_thesis(slot: int, k: int) -> None:
 
 
 @given(st.integers(0, 500), st.integers(2, 40))
-def test_the_two_batches_of_a_discriminator_are_two(slot: int, k: int) -> None:
+def test_the_two_batches_of_a_discriminator_are_two(slot, k):
     """The point that other implementations get wrong."""
     judged, learnt = batches_of(slot, k)
     assert judged != learnt
@@ -63,12 +63,12 @@ def test_the_two_batches_of_a_discriminator_are_two(slot: int, k: int) -> None:
     assert max(judged, learnt) < k
 
 
-def test_a_single_batch_is_both() -> None:
+def test_a_single_batch_is_both():
     assert [batches_of(slot, 1) for slot in range(3)] == [(0, 0)] * 3
 
 
 @given(st.integers(1, 12).flatmap(lambda n: st.tuples(st.just(n), st.integers(1, n))))
-def test_every_batch_is_judged(sizes: tuple[int, int]) -> None:
+def test_every_batch_is_judged(sizes):
     """As evenly as it goes, so that no batch is generated for nothing."""
     n, k = sizes
     judged = np.bincount([batches_of(slot, k)[0] for slot in range(n)], minlength=k)
@@ -77,7 +77,7 @@ def test_every_batch_is_judged(sizes: tuple[int, int]) -> None:
 
 
 @given(SIZES, SEEDS)
-def test_discriminators_begin_on_different_workers(sizes: tuple[int, int], seed: int) -> None:
+def test_discriminators_begin_on_different_workers(sizes, seed):
     w, n = sizes
     places = first_places(workers_of(w), n, np.random.default_rng(seed))
     check_places(places, workers_of(w), n)
@@ -85,11 +85,11 @@ def test_discriminators_begin_on_different_workers(sizes: tuple[int, int], seed:
     assert order == sorted(order)
 
 
-def test_one_on_each_begins_in_order() -> None:
+def test_one_on_each_begins_in_order():
     assert first_places(["b", "a", "c"], 3, np.random.default_rng(0)) == {0: "b", 1: "a", 2: "c"}
 
 
-def test_first_places_are_random_where_there_are_more_workers() -> None:
+def test_first_places_are_random_where_there_are_more_workers():
     found = {
         tuple(first_places(workers_of(6), 2, np.random.default_rng(seed)).values())
         for seed in range(200)
@@ -98,7 +98,7 @@ def test_first_places_are_random_where_there_are_more_workers() -> None:
 
 
 @given(SIZES, SEEDS)
-def test_everybody_moves_to_another_worker(sizes: tuple[int, int], seed: int) -> None:
+def test_everybody_moves_to_another_worker(sizes, seed):
     w, n = sizes
     workers, rng = workers_of(w), np.random.default_rng(seed)
     places = first_places(workers, n, rng)
@@ -111,7 +111,7 @@ def test_everybody_moves_to_another_worker(sizes: tuple[int, int], seed: int) ->
             assert sorted(places.values()) == sorted(workers)  # a permutation
 
 
-def test_all_moves_without_a_fixed_point_are_equally_likely() -> None:
+def test_all_moves_without_a_fixed_point_are_equally_likely():
     """Nine derangements of four; 2,000 draws, each within five standard deviations."""
     rng, start = np.random.default_rng(0), dict(enumerate(workers_of(4)))
     counts: dict[tuple[str, ...], int] = {}
@@ -123,7 +123,7 @@ def test_all_moves_without_a_fixed_point_are_equally_likely() -> None:
     assert all(abs(count - expected) < 5 * spread for count in counts.values())
 
 
-def test_every_worker_gets_its_turn() -> None:
+def test_every_worker_gets_its_turn():
     """With more workers than discriminators no shard is left out."""
     workers, rng = workers_of(12), np.random.default_rng(1)
     places = first_places(workers, 3, rng)
@@ -135,27 +135,27 @@ def test_every_worker_gets_its_turn() -> None:
     assert min(turns.values()) > 60  # 100 each on average
 
 
-def test_a_lone_discriminator_with_one_worker_stays() -> None:
+def test_a_lone_discriminator_with_one_worker_stays():
     places: Places = {2: "w0"}
     after = moved(places, ["w0"], np.random.default_rng(0))
     assert after == places
     assert after is not places
 
 
-def test_slots_that_are_lost_are_not_moved() -> None:
+def test_slots_that_are_lost_are_not_moved():
     places: Places = {0: "w0", 3: "w1"}
     after = moved(places, ["w0", "w1"], np.random.default_rng(0))
     assert after == {0: "w1", 3: "w0"}
     assert places == {0: "w0", 3: "w1"}
 
 
-def test_the_same_stream_is_the_same_moves() -> None:
+def test_the_same_stream_is_the_same_moves():
     places = dict(enumerate(workers_of(5)))
     one, again = (moved(places, workers_of(9), np.random.default_rng(4)) for _ in range(2))
     assert one == again
 
 
-def test_a_lost_discriminator_is_copied_to_an_idle_worker() -> None:
+def test_a_lost_discriminator_is_copied_to_an_idle_worker():
     places: Places = {0: "w0", 2: "w2"}
     found = {
         replacement(1, places, workers_of(5), 1, np.random.default_rng(seed)) for seed in range(100)
@@ -163,11 +163,11 @@ def test_a_lost_discriminator_is_copied_to_an_idle_worker() -> None:
     assert found == {(source, idle) for source in (0, 2) for idle in ("w1", "w3", "w4")}
 
 
-def test_where_nobody_is_idle_it_is_not_made_again() -> None:
+def test_where_nobody_is_idle_it_is_not_made_again():
     assert replacement(1, {0: "w0", 2: "w2"}, ["w0", "w2"], 1, np.random.default_rng(0)) is None
 
 
-def test_a_copy_is_of_the_same_architecture() -> None:
+def test_a_copy_is_of_the_same_architecture():
     """Slots are dealt to two architectures in turn; only slot 3 is like slot 1."""
     places: Places = {0: "w0", 2: "w2", 3: "w3"}
     for seed in range(20):
@@ -176,7 +176,7 @@ def test_a_copy_is_of_the_same_architecture() -> None:
         assert found[0] == 3
 
 
-def test_without_another_of_its_architecture_it_begins_anew() -> None:
+def test_without_another_of_its_architecture_it_begins_anew():
     found = replacement(1, {0: "w0", 2: "w2"}, workers_of(4), 2, np.random.default_rng(0))
     assert found is not None
     source, idle = found

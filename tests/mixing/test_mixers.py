@@ -46,7 +46,7 @@ def naive(
 
 
 @given(st.integers(0, 1000), st.integers(1, 5), st.floats(0.1, 30))
-def test_it_is_the_formula(seed: int, count: int, moved: float) -> None:
+def test_it_is_the_formula(seed, count, moved):
     start_P, came_KP = vectors(seed, 1)[0], vectors(seed + 1, count)
     own_P = trained(start_P, moved)
     weights = [1 / (1 + place) for place in range(count)]
@@ -58,7 +58,7 @@ def test_it_is_the_formula(seed: int, count: int, moved: float) -> None:
     assert all(0 < share <= 0.5 for share in shares)
 
 
-def test_what_is_within_reach_is_averaged() -> None:
+def test_what_is_within_reach_is_averaged():
     start_P, came_KP = vectors(0, 1)[0], vectors(1, 2)
     own_P = trained(start_P, 1.0)
     plain_P, incoming = own_P.clone(), [Incoming(vector) for vector in came_KP]
@@ -66,7 +66,7 @@ def test_what_is_within_reach_is_averaged() -> None:
     torch.testing.assert_close(own_P, plain_P, rtol=1e-6, atol=1e-6)
 
 
-def test_no_arrivals_change_nothing_and_equal_vectors_stay() -> None:
+def test_no_arrivals_change_nothing_and_equal_vectors_stay():
     start_P = vectors(0, 1)[0]
     own_P = trained(start_P, 1.0)
     before_P, rule = own_P.clone(), ClippedGossip(start_P, 1.0)
@@ -76,7 +76,7 @@ def test_no_arrivals_change_nothing_and_equal_vectors_stay() -> None:
     torch.testing.assert_close(own_P, before_P)
 
 
-def test_the_order_of_arrivals_does_not_matter() -> None:
+def test_the_order_of_arrivals_does_not_matter():
     start_P, came_KP = vectors(0, 1)[0], vectors(1, 4)
     one_P, other_P = trained(start_P, 2.0), trained(start_P, 2.0)
     incoming = [
@@ -89,7 +89,7 @@ def test_the_order_of_arrivals_does_not_matter() -> None:
 
 
 @pytest.mark.parametrize("lie", [1e3, 1e12, 1e38, math.inf, math.nan])
-def test_a_liar_moves_a_node_by_its_weight_times_the_radius_at_most(lie: float) -> None:
+def test_a_liar_moves_a_node_by_its_weight_times_the_radius_at_most(lie):
     start_P, sign_P = vectors(0, 1)[0], vectors(3, 1)[0].sign()
     own_P = trained(start_P, 1.5)
     before_P = own_P.clone()
@@ -97,7 +97,7 @@ def test_a_liar_moves_a_node_by_its_weight_times_the_radius_at_most(lie: float) 
     assert float((own_P - before_P).norm()) <= 0.5 * 1.5 * (1 + 1e-4)
 
 
-def test_two_nodes_that_have_moved_as_far_keep_their_mean() -> None:
+def test_two_nodes_that_have_moved_as_far_keep_their_mean():
     start_P, other_P = vectors(0, 2, scale=5.0)
     one_P, two_P = trained(start_P, 1.0), trained(other_P, 1.0, seed=8)
     ends = one_P.clone(), two_P.clone()
@@ -106,7 +106,7 @@ def test_two_nodes_that_have_moved_as_far_keep_their_mean() -> None:
     torch.testing.assert_close(one_P + two_P, ends[0] + ends[1], rtol=1e-4, atol=1e-4)
 
 
-def test_where_nobody_trains_any_more_the_radius_stays() -> None:
+def test_where_nobody_trains_any_more_the_radius_stays():
     """In the last step; else nobody would mix there."""
     start_P, far_P = vectors(0, 1)[0], vectors(1, 1, scale=100.0)[0]
     own_P, rule = trained(start_P, 1.0), ClippedGossip(start_P, 1.0)
@@ -116,7 +116,7 @@ def test_where_nobody_trains_any_more_the_radius_stays() -> None:
         assert float((own_P - before_P).norm()) == pytest.approx(0.5, rel=1e-3)
 
 
-def test_it_goes_on_from_its_memory() -> None:
+def test_it_goes_on_from_its_memory():
     start_P, came_KP = vectors(0, 1)[0], vectors(1, 2)
     own_P, rule = trained(start_P, 1.0), ClippedGossip(start_P, 1.0)
     rule(own_P, [Incoming(came_KP[0])])
@@ -128,21 +128,21 @@ def test_it_goes_on_from_its_memory() -> None:
     assert torch.equal(one_P, other_P)
 
 
-def test_an_aggregator_has_the_own_vector_and_the_arrivals() -> None:
+def test_an_aggregator_has_the_own_vector_and_the_arrivals():
     own_P, came_KP = vectors(0, 1)[0], vectors(1, 2)
     wanted_P = aggregate(Median(), torch.stack([own_P, *came_KP]))
     assert Choosing(Median())(own_P, [Incoming(v) for v in came_KP]) == pytest.approx([1 / 3] * 2)
     assert torch.equal(own_P, wanted_P)
 
 
-def test_of_two_vectors_nobody_can_tell_which_is_the_lie() -> None:
+def test_of_two_vectors_nobody_can_tell_which_is_the_lie():
     own_P = vectors(0, 1)[0]
     before_P = own_P.clone()
     assert Choosing(Median())(own_P, [Incoming(-own_P)]) == [0.0]
     assert torch.equal(own_P, before_P)
 
 
-def test_each_network_has_its_own_rule() -> None:
+def test_each_network_has_its_own_rule():
     start_P = vectors(0, 1)[0]
     radii = []
     for net in ("G", "D"):
@@ -153,7 +153,7 @@ def test_each_network_has_its_own_rule() -> None:
     assert radii == pytest.approx([4.0, 1.0], rel=1e-4)
 
 
-def test_a_gate_leaves_out_what_is_much_worse_and_tells_it() -> None:
+def test_a_gate_leaves_out_what_is_much_worse_and_tells_it():
     """The merit is the first value; the own one has 3, and a third of that is enough."""
     config = RobustConfig(score_gate=3.0)
     own_P, came_KP = vectors(0, 1)[0], vectors(1, 3)
@@ -165,7 +165,7 @@ def test_a_gate_leaves_out_what_is_much_worse_and_tells_it() -> None:
 
 
 @pytest.mark.slow
-def test_a_liar_cannot_walk_the_radius() -> None:
+def test_a_liar_cannot_walk_the_radius():
     """Nodes that wander at random, of which each fifth arrival pushes it away from all others, stay
     together. If the radius followed from past distances, they would drive each other apart."""
     rng, nodes, rounds = np.random.default_rng(0), 16, 300

@@ -19,7 +19,7 @@ def usual(*norms: float, factor: float = 10.0) -> UsualNorms:
     return UsualNorms([Segment(2, norm) for norm in norms], factor)
 
 
-def test_every_part_has_its_norm() -> None:
+def test_every_part_has_its_norm():
     rng = np.random.default_rng(0)
     values = rng.normal(size=1000).astype(np.float32)
     found = norms(values, [Segment(1), Segment(899), Segment(100, is_squared=True)])
@@ -32,13 +32,13 @@ def test_every_part_has_its_norm() -> None:
     assert found == pytest.approx(expected, rel=1e-5)
 
 
-def test_what_float32_cannot_square_is_infinite() -> None:
+def test_what_float32_cannot_square_is_infinite():
     assert norms(np.full(4, 1e30, np.float32), [Segment(4)]).tolist() == [math.inf]
     assert norms(np.full(4, 3e38, np.float32), [Segment(4, is_squared=True)]).tolist() == [math.inf]
 
 
 @pytest.mark.parametrize("factor", [100, 1000, 1e30])
-def test_one_part_that_is_too_large_is_enough(factor: float) -> None:
+def test_one_part_that_is_too_large_is_enough(factor):
     own = usual(16.0, 1.0)
     assert own.admit("A", vector(16.0, 1.0), 1)
     assert not own.admit("A", vector(16.0, factor), 1)
@@ -46,7 +46,7 @@ def test_one_part_that_is_too_large_is_enough(factor: float) -> None:
     assert own.usual == (16.0, 1.0)
 
 
-def test_what_nobody_knows_is_told_by_the_first_round() -> None:
+def test_what_nobody_knows_is_told_by_the_first_round():
     own = usual(0.0)
     for sender, norm in (("A", 3.0), ("B", 4.0), ("C", 1e6)):
         assert own.admit(sender, vector(norm), 1)
@@ -55,14 +55,14 @@ def test_what_nobody_knows_is_told_by_the_first_round() -> None:
     assert own.usual == pytest.approx((4.0,))
 
 
-def test_gradients_may_differ_by_the_square_of_the_factor() -> None:
+def test_gradients_may_differ_by_the_square_of_the_factor():
     own = UsualNorms([Segment(2, 1.0), Segment(2, 1.0, varies=True)], 10.0)
     assert own.admit("A", vector(9.0, 99.0), 1)
     assert not own.admit("A", vector(9.0, 101.0), 1)
     assert not own.admit("A", vector(11.0, 99.0), 1)
 
 
-def test_the_usual_follows_honest_growth() -> None:
+def test_the_usual_follows_honest_growth():
     """A random walk of weights: the norm of a network that trains for long."""
     own = usual(1.0)
     for round_ in range(1, 5000):
@@ -70,7 +70,7 @@ def test_the_usual_follows_honest_growth() -> None:
 
 
 @pytest.mark.slow
-def test_who_sends_more_raises_the_usual_no_faster() -> None:
+def test_who_sends_more_raises_the_usual_no_faster():
     """As much as it gets through each time, and all that comes is from there."""
     patient, hasty = usual(1.0), usual(1.0)
     for round_ in range(1, 1001):
@@ -81,7 +81,7 @@ def test_who_sends_more_raises_the_usual_no_faster() -> None:
     assert hasty.usual[0] < 10.5
 
 
-def test_a_minority_does_not_raise_it_at_all() -> None:
+def test_a_minority_does_not_raise_it_at_all():
     own = usual(1.0)
     for round_ in range(1, 300):
         for honest in "BCD":
@@ -92,7 +92,7 @@ def test_a_minority_does_not_raise_it_at_all() -> None:
 
 @given(st.lists(st.tuples(st.sampled_from("ABC"), st.floats(0, 1e20), st.integers(0, 1))))
 @settings(max_examples=50)
-def test_no_sender_makes_the_bound_narrower(sent: list[tuple[str, float, int]]) -> None:
+def test_no_sender_makes_the_bound_narrower(sent):
     own, round_ = usual(2.0), 1
     for sender, norm, rounds in sent:
         round_ += rounds

@@ -58,9 +58,7 @@ seeds = st.integers(0, 2**32 - 1)
 @pytest.mark.always
 @pytest.mark.parametrize("name", [name for name in ALL_DRAWS if name != "everyone"])
 @given(neighbors=graphs(), seed=seeds)
-def test_nobody_hears_from_itself_or_twice_from_another(
-    name: str, neighbors: Neighbors, seed: int
-) -> None:
+def test_nobody_hears_from_itself_or_twice_from_another(name, neighbors, seed):
     arrivals = ALL_DRAWS[name](neighbors, rng(seed))
     assert len(arrivals) == len(neighbors)
     for node, sources in enumerate(arrivals):
@@ -72,13 +70,13 @@ def test_nobody_hears_from_itself_or_twice_from_another(
 @pytest.mark.always
 @pytest.mark.parametrize("name", [name for name in ALL_DRAWS if name != "everyone"])
 @given(neighbors=graphs(), seed=seeds)
-def test_vectors_travel_along_edges_only(name: str, neighbors: Neighbors, seed: int) -> None:
+def test_vectors_travel_along_edges_only(name, neighbors, seed):
     arrivals = ALL_DRAWS[name](neighbors, rng(seed))
     assert all(node in neighbors[s] for node, sources in enumerate(arrivals) for s in sources)
 
 
 @pytest.mark.parametrize("name", ALL_DRAWS)
-def test_a_draw_follows_from_its_stream(name: str) -> None:
+def test_a_draw_follows_from_its_stream(name):
     def drawn(seed: int) -> list[str]:
         stream = rng(seed)
         return [str(ALL_DRAWS[name](complete(6), stream)) for _ in range(5)]
@@ -90,9 +88,7 @@ def test_a_draw_follows_from_its_stream(name: str) -> None:
 
 
 @given(graphs(), seeds)
-def test_a_permutation_lets_everyone_send_once_and_hear_once(
-    neighbors: Neighbors, seed: int
-) -> None:
+def test_a_permutation_lets_everyone_send_once_and_hear_once(neighbors, seed):
     arrivals = permutation(fixed_points=True)(neighbors, rng(seed))
     heard = [sources[0] if sources else node for node, sources in enumerate(arrivals)]
     assert sorted(heard) == list(range(len(neighbors)))
@@ -100,9 +96,7 @@ def test_a_permutation_lets_everyone_send_once_and_hear_once(
 
 
 @given(graphs(), seeds)
-def test_without_fixed_points_everyone_hears_or_the_overlay_is_refused(
-    neighbors: Neighbors, seed: int
-) -> None:
+def test_without_fixed_points_everyone_hears_or_the_overlay_is_refused(neighbors, seed):
     """Refused exactly if a group of nodes has fewer neighbors than members (Hall's condition)."""
     nodes = range(len(neighbors))
     possible = all(
@@ -119,13 +113,13 @@ def test_without_fixed_points_everyone_hears_or_the_overlay_is_refused(
 
 
 @pytest.mark.parametrize("nodes", [1, 3, 6])
-def test_a_star_has_no_permutation_without_fixed_points(nodes: int) -> None:
+def test_a_star_has_no_permutation_without_fixed_points(nodes):
     star = neighbors_of(nx.star_graph(nodes - 1))
     with pytest.raises(OverlayError, match=r"exchange\.fixed_points.*draw=push"):
         permutation(fixed_points=False)(star, rng())
 
 
-def test_two_nodes_without_fixed_points_swap() -> None:
+def test_two_nodes_without_fixed_points_swap():
     for seed in range(5):
         assert permutation(fixed_points=False)([[1], [0]], rng(seed)) == [[1], [0]]
 
@@ -141,21 +135,19 @@ def chi_square(counts: Counter[str], cells: int) -> float:
     return seen + (cells - len(counts)) * expected
 
 
-def test_on_a_complete_overlay_all_permutations_are_equally_likely() -> None:
+def test_on_a_complete_overlay_all_permutations_are_equally_likely():
     counts = draw_counts(permutation(fixed_points=True), complete(4), 2400)
     assert chi_square(counts, 24) < 49.7  # 23 degrees of freedom, p = 0.001
 
 
-def test_without_fixed_points_on_a_complete_overlay_all_derangements_are_equally_likely() -> None:
+def test_without_fixed_points_on_a_complete_overlay_all_derangements_are_equally_likely():
     counts = draw_counts(permutation(fixed_points=False), complete(4), 900)
     assert "[]" not in "".join(counts)
     assert chi_square(counts, 9) < 26.1  # 8 degrees of freedom, p = 0.001
 
 
 @pytest.mark.parametrize("fixed_points", [True, False])
-def test_many_nodes_on_a_complete_overlay_cost_no_matching(
-    monkeypatch: pytest.MonkeyPatch, fixed_points: bool
-) -> None:
+def test_many_nodes_on_a_complete_overlay_cost_no_matching(monkeypatch, fixed_points):
     """A matching among all pairs of 1,000 nodes took longer than some rounds of training."""
     monkeypatch.setattr(peer_selection, "_cheapest_permutation", None)
     arrivals = permutation(fixed_points=fixed_points)(complete(300), rng())
@@ -163,7 +155,7 @@ def test_many_nodes_on_a_complete_overlay_cost_no_matching(
 
 
 @pytest.mark.slow
-def test_on_a_ring_every_permutation_is_drawn() -> None:
+def test_on_a_ring_every_permutation_is_drawn():
     """All six of a ring of four that keep to its edges and move everybody or some."""
     ring = neighbors_of(nx.cycle_graph(4))
     allowed = [
@@ -177,18 +169,18 @@ def test_on_a_ring_every_permutation_is_drawn() -> None:
 
 
 @given(st.lists(st.text(max_size=3), unique=True, max_size=6), st.integers(1, 8), seeds)
-def test_push_targets_are_distinct_neighbors(neighbors: list[str], fanout: int, seed: int) -> None:
+def test_push_targets_are_distinct_neighbors(neighbors, fanout, seed):
     targets = push_targets(neighbors, fanout, rng(seed))
     assert len(targets) == len(set(targets)) == min(fanout, len(neighbors))
     assert set(targets) <= set(neighbors)
 
 
-def test_nobody_to_push_to() -> None:
+def test_nobody_to_push_to():
     assert push_targets([], 3, rng()) == []
     assert push(2)([[], []], rng()) == [[], []]
 
 
-def test_no_neighbors_cost_no_randomness() -> None:
+def test_no_neighbors_cost_no_randomness():
     """A node that is alone for a while goes on with the same stream afterwards."""
     lonely = rng()
     push_targets([], 1, lonely)
@@ -196,7 +188,7 @@ def test_no_neighbors_cost_no_randomness() -> None:
 
 
 @pytest.mark.parametrize("fanout", [1, 2])
-def test_push_targets_are_uniform(fanout: int) -> None:
+def test_push_targets_are_uniform(fanout):
     stream = rng(3)
     counts = Counter(t for _ in range(3000) for t in push_targets("abcdef", fanout, stream))
     expected = 3000 * fanout / 6
@@ -204,9 +196,7 @@ def test_push_targets_are_uniform(fanout: int) -> None:
 
 
 @given(graphs(), st.integers(1, 4), seeds)
-def test_the_simulators_push_is_every_daemons_in_turn(
-    neighbors: Neighbors, fanout: int, seed: int
-) -> None:
+def test_the_simulators_push_is_every_daemons_in_turn(neighbors, fanout, seed):
     arrivals = push(fanout)(neighbors, rng(seed))
     stream = rng(seed)
     for sender, around in enumerate(neighbors):
@@ -215,18 +205,18 @@ def test_the_simulators_push_is_every_daemons_in_turn(
 
 
 @pytest.mark.parametrize("nodes", [1, 2, 5])
-def test_everyone_hears_from_everyone_whatever_the_overlay(nodes: int) -> None:
+def test_everyone_hears_from_everyone_whatever_the_overlay(nodes):
     arrivals = everyone([[]] * nodes, rng())
     assert [list(sources) for sources in arrivals] == [list(range(nodes))] * nodes
 
 
-def test_a_push_is_left_out_with_the_probability_that_is_missing() -> None:
+def test_a_push_is_left_out_with_the_probability_that_is_missing():
     neighbors, stream = [[1, 2], [0, 2], [0, 1]], rng()
     pushed = sum(len(sources) for _ in range(1000) for sources in push(2, 0.25)(neighbors, stream))
     assert pushed / 6000 == pytest.approx(0.25, abs=0.03)
 
 
-def test_probability_one_draws_nothing_for_itself() -> None:
+def test_probability_one_draws_nothing_for_itself():
     """Runs of before it was there stay as they are."""
     one, other = rng(3), rng(3)
     neighbors = [[1, 2, 3], [0, 2], [0, 1], [0]]
@@ -236,7 +226,7 @@ def test_probability_one_draws_nothing_for_itself() -> None:
 
 
 @given(st.integers(0, 2**32 - 1), st.sampled_from([1.0, 0.5]))
-def test_pairs_are_neighbors_and_nobody_has_two(seed: int, probability: float) -> None:
+def test_pairs_are_neighbors_and_nobody_has_two(seed, probability):
     neighbors = [[1, 5], [0, 2], [1, 3], [2, 4], [3, 5], [4, 0], []]
     pairs = matching(probability)(neighbors, rng(seed))
     for node, partners in enumerate(pairs):
@@ -249,7 +239,7 @@ def test_pairs_are_neighbors_and_nobody_has_two(seed: int, probability: float) -
         assert all(set(neighbors[node]).isdisjoint(alone) for node in alone)
 
 
-def test_every_edge_is_drawn_for_a_pair() -> None:
+def test_every_edge_is_drawn_for_a_pair():
     neighbors, stream = [[1, 2], [0, 2], [0, 1]], rng()
     pairs = {tuple(map(tuple, matching(1.0)(neighbors, stream))) for _ in range(100)}
     assert len(pairs) == 3

@@ -7,7 +7,7 @@ import pytest
 from p2pgan.mixing import last_step as rehearsal
 from p2pgan.mixing.averaging import mixing_rows
 from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
-from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, permutation, push
+from p2pgan.mixing.peer_selection import Arrivals, Neighbors, permutation, push
 
 
 def neighbors_of(graph: nx.Graph) -> Neighbors:
@@ -25,7 +25,7 @@ def everybody(neighbors: Neighbors, stream: np.random.Generator) -> Arrivals:
 
 
 @pytest.mark.parametrize("nodes", [2, 5, 9])
-def test_without_chance_it_is_the_diameter_and_the_margin(nodes: int) -> None:
+def test_without_chance_it_is_the_diameter_and_the_margin(nodes):
     path = nx.path_graph(nodes)
     wanted = -(-3 * nx.diameter(path) // 2)
     assert spreading_rounds(everybody, neighbors_of(path), rng()) == wanted
@@ -34,7 +34,7 @@ def test_without_chance_it_is_the_diameter_and_the_margin(nodes: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("draw", [permutation(fixed_points=True), push(1)])
 @pytest.mark.parametrize("graph", [nx.cycle_graph(8), nx.star_graph(6), nx.complete_graph(16)])
-def test_what_is_known_reaches_all_in_time(draw: Draw, graph: nx.Graph) -> None:
+def test_what_is_known_reaches_all_in_time(draw, graph):
     """Played 20 times by a naive loop over sets."""
     neighbors = neighbors_of(graph)
     rounds = spreading_rounds(draw, neighbors, rng(1))
@@ -48,7 +48,7 @@ def test_what_is_known_reaches_all_in_time(draw: Draw, graph: nx.Graph) -> None:
         assert all(len(known) == len(neighbors) for known in knows)
 
 
-def test_averaging_on_the_complete_overlay_is_as_fast_as_in_theory() -> None:
+def test_averaging_on_the_complete_overlay_is_as_fast_as_in_theory():
     """`E‖Wx‖² = ‖x‖² / 2` for `W = (I + P) / 2` with a uniform permutation: 20 rounds for 1000."""
     rounds = averaging_rounds(
         permutation(fixed_points=True), neighbors_of(nx.complete_graph(30)), rng()
@@ -58,7 +58,7 @@ def test_averaging_on_the_complete_overlay_is_as_fast_as_in_theory() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("draw", [permutation(fixed_points=True), push(2)])
-def test_averaging_gets_as_near_as_it_says(draw: Draw) -> None:
+def test_averaging_gets_as_near_as_it_says(draw):
     neighbors = neighbors_of(nx.barabasi_albert_graph(12, 2, seed=1))
     rounds = averaging_rounds(draw, neighbors, rng(2))
     stream, values_N = rng(3), rng(4).normal(size=12)
@@ -69,13 +69,13 @@ def test_averaging_gets_as_near_as_it_says(draw: Draw) -> None:
     assert np.std(values_N) <= begin / 100  # 1000 is what the slowest of the trials reached
 
 
-def test_pieces_are_expected_to_agree_among_themselves_only() -> None:
+def test_pieces_are_expected_to_agree_among_themselves_only():
     pieces = neighbors_of(nx.disjoint_union(nx.path_graph(2), nx.path_graph(3)))
     assert spreading_rounds(everybody, pieces, rng()) == 3
     assert 0 < averaging_rounds(everybody, pieces, rng()) < 50
 
 
-def test_there_is_an_end_where_nothing_moves(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_there_is_an_end_where_nothing_moves(monkeypatch):
     monkeypatch.setattr(rehearsal, "ROUNDS_MAX", 7)
 
     def nobody(neighbors: Neighbors, stream: np.random.Generator) -> Arrivals:
@@ -88,7 +88,7 @@ def test_there_is_an_end_where_nothing_moves(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.parametrize("rounds", [spreading_rounds, averaging_rounds])
-def test_a_single_node_and_the_same_stream(rounds: object) -> None:
+def test_a_single_node_and_the_same_stream(rounds):
     assert callable(rounds)
     assert rounds(push(1), [[]], rng()) == 0
     ring = neighbors_of(nx.cycle_graph(7))

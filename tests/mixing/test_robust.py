@@ -97,7 +97,7 @@ REFERENCES: dict[str, Callable[[Rows, np.ndarray, np.ndarray], np.ndarray]] = {
 
 @pytest.mark.parametrize("at_once", [robust.VALUES_AT_ONCE, 3 * ROWS])
 @pytest.mark.parametrize("text", ROBUST)
-def test_a_rule_is_its_definition(text: str, at_once: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_rule_is_its_definition(text, at_once, monkeypatch):
     """In float64, in one part and in several, with weights and a centre."""
     monkeypatch.setattr(robust, "VALUES_AT_ONCE", at_once)
     for seed in range(5):
@@ -110,7 +110,7 @@ def test_a_rule_is_its_definition(text: str, at_once: int, monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize("rows", range(1, 24))
-def test_the_median_of_any_number_of_rows(rows: int) -> None:
+def test_the_median_of_any_number_of_rows(rows):
     """Its sorting is our own."""
     vectors_KP = vectors(rows, rows)
     made_P = aggregate(rule("median"), vectors_KP)
@@ -123,7 +123,7 @@ def test_the_median_of_any_number_of_rows(rows: int) -> None:
 @pytest.mark.parametrize("text", ROBUST)
 @few
 @given(seed=SEEDS)
-def test_the_order_of_rows_does_not_matter(text: str, seed: int) -> None:
+def test_the_order_of_rows_does_not_matter(text, seed):
     vectors_KP, weights_K = vectors(seed), shares(seed)
     order = np.random.default_rng(seed).permutation(ROWS)
     made_P = aggregate(rule(text), vectors_KP, weights_K)
@@ -132,7 +132,7 @@ def test_the_order_of_rows_does_not_matter(text: str, seed: int) -> None:
 
 
 @pytest.mark.parametrize("text", ROBUST)
-def test_equal_rows_are_the_result(text: str) -> None:
+def test_equal_rows_are_the_result(text):
     """Also where the centre is one of them, and nothing is any distance away."""
     same_P = vectors(0, 1)[0]
     for centre_P in (same_P, same_P + 0.1):
@@ -143,7 +143,7 @@ def test_equal_rows_are_the_result(text: str) -> None:
 @pytest.mark.parametrize("text", ROBUST)
 @few
 @given(seed=SEEDS)
-def test_what_is_moved_as_a_whole_moves_the_result_as_far(text: str, seed: int) -> None:
+def test_what_is_moved_as_a_whole_moves_the_result_as_far(text, seed):
     vectors_KP, centre_P, by_P = vectors(seed), vectors(seed + 1, 1)[0], 4 * vectors(seed + 2, 1)[0]
     made_P = aggregate(rule(text), vectors_KP, None, centre_P)
     moved_P = aggregate(rule(text), vectors_KP + by_P, None, centre_P + by_P)
@@ -157,9 +157,7 @@ def test_what_is_moved_as_a_whole_moves_the_result_as_far(text: str, seed: int) 
     size=st.sampled_from([1.0, 10.0, 1e3, 1e6, 1e18, 1e30, 3e38, np.inf, np.nan]),
     together=st.booleans(),
 )
-def test_liars_move_the_result_by_a_bounded_amount(
-    text: str, seed: int, size: float, together: bool
-) -> None:
+def test_liars_move_the_result_by_a_bounded_amount(text, seed, size, together):
     """F of K, however large what they send and whether or not they agree; the mean goes along."""
     vectors_KP = vectors(seed)
     honest_KP = vectors_KP[LIARS:].clone()
@@ -171,7 +169,7 @@ def test_liars_move_the_result_by_a_bounded_amount(
 
 
 @pytest.mark.parametrize("text", ROBUST)
-def test_vectors_are_left_as_they_came(text: str) -> None:
+def test_vectors_are_left_as_they_came(text):
     vectors_KP, weights_K = vectors(0), shares(0)
     aggregate(rule(text), vectors_KP, weights_K).add_(1)
     assert torch.equal(vectors_KP, vectors(0))
@@ -182,20 +180,20 @@ def test_vectors_are_left_as_they_came(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["trimmed-mean:3", "krum:3", "multi-krum:3,5"])
-def test_too_few_vectors_have_their_geometric_median(text: str) -> None:
+def test_too_few_vectors_have_their_geometric_median(text):
     """Members are lost while a run is under way, and nobody is there to change its settings."""
     few_KP = vectors(0, rule(text).rows_min - 1)
     middle_P = aggregate(rule("geometric-median"), few_KP)
     assert torch.equal(aggregate(rule(text), few_KP), middle_P)
 
 
-def test_without_an_honest_majority_the_result_is_a_number_still() -> None:
+def test_without_an_honest_majority_the_result_is_a_number_still():
     """Of two, one of which is a lie beyond the squares of float32."""
     both_KP = torch.stack([torch.ones(SIZE), torch.full((SIZE,), 1e30)])
     assert aggregate(rule("geometric-median"), both_KP).isfinite().all()
 
 
-def test_where_nobody_makes_sense_nothing_moves() -> None:
+def test_where_nobody_makes_sense_nothing_moves():
     nothing_KP, centre_P = torch.full((3, SIZE), torch.nan), vectors(0, 1)[0]
     assert torch.equal(aggregate(rule("median"), nothing_KP, None, centre_P), centre_P)
     assert not aggregate(rule("median"), nothing_KP).any()
@@ -205,19 +203,19 @@ def test_where_nobody_makes_sense_nothing_moves() -> None:
     ("text", "least"),
     [("median", 1), ("trimmed-mean:2", 5), ("krum:2", 7), ("multi-krum:2,9", 11)],
 )
-def test_a_rule_says_how_many_it_needs(text: str, least: int) -> None:
+def test_a_rule_says_how_many_it_needs(text, least):
     check_rows(text, "robust.generator", least, "workers")
     if least > 1:
         with pytest.raises(ConfigError, match=rf"at least {least} workers .* got `{least - 1}`"):
             check_rows(text, "robust.generator", least - 1, "workers")
 
 
-def test_the_mean_has_a_path_of_its_own() -> None:
+def test_the_mean_has_a_path_of_its_own():
     assert aggregator("mean", "robust.generator") is None
     check_rows("mean", "robust.generator", 1, "workers")
 
 
-def test_every_name_has_a_rule() -> None:
+def test_every_name_has_a_rule():
     for name, forms in FORMS.items():
         for form in forms:
             text = f"{name}:{','.join('1' for _ in form.split(','))}" if form else name

@@ -15,20 +15,20 @@ AGREED = "4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742"
 """RFC 7748, section 6.1."""
 
 
-def test_keys_are_those_of_the_standard() -> None:
+def test_keys_are_those_of_the_standard():
     bob = KeyPair(bytes.fromhex(BOB))
     assert bob.public.hex() == BOB_PUBLIC
     assert bob.agree(bytes.fromhex(ALICE_PUBLIC)).hex() == AGREED
 
 
 @pytest.mark.parametrize("other", [bytes(32), b"\1" + bytes(31), bytes(31), b""])
-def test_what_is_no_key_is_refused(other: bytes) -> None:
+def test_what_is_no_key_is_refused(other):
     """A point of low order would make a secret that everybody knows."""
     with pytest.raises(RemoteProtocolError, match="invalid public key"):
         KeyPair(bytes.fromhex(BOB)).agree(other)
 
 
-def test_what_is_sealed_opens_with_its_key_alone() -> None:
+def test_what_is_sealed_opens_with_its_key_alone():
     sealed = seal(KEY, b"two shares")
     assert len(sealed) == len(b"two shares") + TAG_BYTES
     assert unseal(KEY, sealed) == b"two shares"
@@ -39,7 +39,7 @@ def test_what_is_sealed_opens_with_its_key_alone() -> None:
 
 
 @pytest.mark.parametrize("size", [1, 3, 70_000, 131_072])
-def test_a_mask_is_taken_away_as_it_was_added(size: int) -> None:
+def test_a_mask_is_taken_away_as_it_was_added(size):
     """Beyond what is made at a time as well, and the head of a longer one is the same."""
     words_P = np.arange(size).astype(WORD)
     sum_P = words_P.copy()
@@ -52,7 +52,7 @@ def test_a_mask_is_taken_away_as_it_was_added(size: int) -> None:
     assert np.array_equal(sum_P, words_P)
 
 
-def test_a_mask_never_repeats_itself_and_is_even() -> None:
+def test_a_mask_never_repeats_itself_and_is_even():
     mask_P = np.zeros(200_000, WORD)
     add_mask(KEY, mask_P)
     assert len(np.unique(mask_P)) > 199_900
@@ -60,7 +60,7 @@ def test_a_mask_never_repeats_itself_and_is_even() -> None:
     assert abs(bits.mean() - 0.5) < 5 * 0.5 / np.sqrt(len(bits))
 
 
-def test_each_purpose_has_bytes_of_its_own() -> None:
+def test_each_purpose_has_bytes_of_its_own():
     found = {derive(KEY, purpose) for purpose in (b"", b"a", b"b")}
     assert len(found | {derive(KEY + b"a", b"")}) == 4
     assert len(derive(KEY, b"a", 32)) == 32

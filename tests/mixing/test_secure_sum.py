@@ -114,7 +114,7 @@ def total(values: Mapping[int, np.ndarray], places: Sequence[int]) -> np.ndarray
 
 
 @pytest.mark.parametrize("drops", [*product((1, 2, 3, NEVER), repeat=3)], ids=str)
-def test_masks_cancel_whoever_drops_out_and_when(drops: tuple[int, ...]) -> None:
+def test_masks_cancel_whoever_drops_out_and_when(drops):
     """To the bit, down to the threshold; below it there is no sum."""
     values, terms = values_of(3), SumTerms(occasion=b"", least=2, most=3)
     named = dict(enumerate(drops, 1))
@@ -128,14 +128,14 @@ def test_masks_cancel_whoever_drops_out_and_when(drops: tuple[int, ...]) -> None
 
 
 @pytest.mark.parametrize("lost", [*combinations(range(1, 8), 2)][::4], ids=str)
-def test_seven_may_lose_two(lost: tuple[int, int]) -> None:
+def test_seven_may_lose_two(lost):
     values, terms = values_of(7), SumTerms(occasion=b"", least=least_of(7), most=7)
     played = play(values, terms, {lost[0]: 2, lost[1]: 3})
     assert np.array_equal(played.sum_P, total(values, played.came))
     assert len(played.came) == 6
 
 
-def test_more_than_two_thirds_are_needed() -> None:
+def test_more_than_two_thirds_are_needed():
     assert [least_of(most) for most in (3, 4, 5, 6, 10, 20)] == [3, 3, 4, 5, 7, 14]
     assert most_bytes(3) == len(packed(dict.fromkeys((1, 2, 3), bytes(INTRODUCTION_BYTES))))
 
@@ -194,7 +194,7 @@ def exposed(played: Played) -> set[int]:
 FIVE: Final = SumTerms(occasion=b"", least=4, most=5)
 
 
-def test_no_worker_is_exposed_late_ones_neither() -> None:
+def test_no_worker_is_exposed_late_ones_neither():
     values = values_of(5)
     for drops in ({}, {3: 2}, {1: 2}, {5: 3}):
         played = play(values, FIVE, drops)
@@ -202,7 +202,7 @@ def test_no_worker_is_exposed_late_ones_neither() -> None:
         assert exposed(played) == set()
 
 
-def test_who_told_both_secrets_of_a_worker_would_expose_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_who_told_both_secrets_of_a_worker_would_expose_it(monkeypatch):
     """The weakness that two masks are there for; it has to be found."""
 
     def reveal_all(self: Any, survivors: bytes) -> bytes:
@@ -218,7 +218,7 @@ def test_who_told_both_secrets_of_a_worker_would_expose_it(monkeypatch: pytest.M
     assert exposed(played) == {1, 2, 3, 4, 5}
 
 
-def test_a_single_mask_would_expose_who_is_late(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_single_mask_would_expose_who_is_late(monkeypatch):
     """Without a worker's own mask, those in common are told once it counts as lost."""
     played = play(values_of(5), FIVE, {3: 2})
     known = {name for _, name in known_keys(played)}
@@ -293,9 +293,7 @@ def two_views(
         ({1: 2}, (2, 5), 1),
     ],
 )
-def test_the_coordinator_learns_only_the_sum(
-    monkeypatch: pytest.MonkeyPatch, drops: dict[int, int], moved: tuple[int, int], late: int
-) -> None:
+def test_the_coordinator_learns_only_the_sum(monkeypatch, drops, moved, late):
     """Other updates with the same sum come with other masks that are as likely, and then all that
     the coordinator ever sees is the same to the byte; and it cannot know which masks they are."""
     first, second, changed = two_views(monkeypatch, drops, moved, late)
@@ -303,7 +301,7 @@ def test_the_coordinator_learns_only_the_sum(
     assert not changed & {key for key, _ in known_keys(first)}
 
 
-def test_another_sum_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_another_sum_is_seen(monkeypatch):
     """A late one that counts after all changes the sum, whatever its mask."""
     first, second, changed = two_views(monkeypatch, {}, (1, 2), late=3)
     assert first.view() != second.view()
@@ -318,7 +316,7 @@ def circle(count: int = 3) -> tuple[SumTerms, dict[int, Masker], Unmasker]:
     return terms, {p: Masker(p, terms, urandom) for p in range(1, count + 1)}, Unmasker(terms)
 
 
-def test_a_worker_answers_each_question_once_and_nothing_after_a_wrong_one() -> None:
+def test_a_worker_answers_each_question_once_and_nothing_after_a_wrong_one():
     _, workers, coordinator = circle()
     rosters = coordinator.introduce({p: w.introduce() for p, w in workers.items()})
     told = coordinator.relay({p: w.share(rosters[p]) for p, w in workers.items()})
@@ -334,7 +332,7 @@ def test_a_worker_answers_each_question_once_and_nothing_after_a_wrong_one() -> 
         workers[2].reveal(survivors)
 
 
-def test_keys_that_a_coordinator_puts_in_the_place_of_others_open_nothing() -> None:
+def test_keys_that_a_coordinator_puts_in_the_place_of_others_open_nothing():
     """It shows one worker another roster; what the others seal for that one does not open."""
     terms, workers, coordinator = circle()
     introductions = {p: worker.introduce() for p, worker in workers.items()}
@@ -356,7 +354,7 @@ def known(keys: Sequence[KeyPair], secrets: Sequence[bytes]) -> dict[int, Identi
     }
 
 
-def test_workers_that_know_each_other_are_not_taken_in() -> None:
+def test_workers_that_know_each_other_are_not_taken_in():
     """A coordinator that plays the others itself gets a sum of one; not of who knows better."""
     terms = SumTerms(occasion=b"", least=3, most=3)
     secrets = [urandom(32) for _ in range(3)]
@@ -375,7 +373,7 @@ def test_workers_that_know_each_other_are_not_taken_in() -> None:
             worker.meet(told[1])
 
 
-def test_workers_that_know_each_other_have_their_sum() -> None:
+def test_workers_that_know_each_other_have_their_sum():
     terms, secrets = SumTerms(occasion=b"", least=3, most=3), [urandom(32) for _ in range(3)]
     identities = known([KeyPair(secret) for secret in secrets], secrets)
     workers = {p: Masker(p, terms, urandom, identities[p]) for p in (1, 2, 3)}
@@ -395,7 +393,7 @@ def test_workers_that_know_each_other_have_their_sum() -> None:
         (lambda table: {**table, 2: bytes(INTRODUCTION_BYTES)}, "public key"),
     ],
 )
-def test_a_roster_is_looked_at(change: Callable[[Any], Any], match: str) -> None:
+def test_a_roster_is_looked_at(change, match):
     _, workers, _ = circle()
     table = {p: worker.introduce() for p, worker in workers.items()}
     with pytest.raises(RemoteProtocolError, match=match):
@@ -403,7 +401,7 @@ def test_a_roster_is_looked_at(change: Callable[[Any], Any], match: str) -> None
 
 
 @pytest.mark.parametrize("came", [(2, 3), (1, 2), (1, 2, 3, 4), ()])
-def test_a_worker_tells_nothing_for_a_sum_of_too_few_or_others(came: tuple[int, ...]) -> None:
+def test_a_worker_tells_nothing_for_a_sum_of_too_few_or_others(came):
     _, workers, coordinator = circle()
     rosters = coordinator.introduce({p: w.introduce() for p, w in workers.items()})
     told = coordinator.relay({p: w.share(rosters[p]) for p, w in workers.items()})
@@ -414,9 +412,7 @@ def test_a_worker_tells_nothing_for_a_sum_of_too_few_or_others(came: tuple[int, 
 
 
 @pytest.mark.parametrize("drops", [{}, {4: 2}])
-def test_a_wrong_share_costs_the_round_and_not_the_model(
-    monkeypatch: pytest.MonkeyPatch, drops: dict[int, int]
-) -> None:
+def test_a_wrong_share_costs_the_round_and_not_the_model(monkeypatch, drops):
     honest = Masker.reveal
 
     def lie(self: Masker, survivors: bytes) -> bytes:
@@ -428,7 +424,7 @@ def test_a_wrong_share_costs_the_round_and_not_the_model(
         play(values_of(5), FIVE, drops)
 
 
-def test_who_says_what_makes_no_sense_is_left_out() -> None:
+def test_who_says_what_makes_no_sense_is_left_out():
     terms = SumTerms(occasion=b"", least=2, most=4)
     workers, coordinator = {p: Masker(p, terms, urandom) for p in range(1, 5)}, Unmasker(terms)
     introductions = {p: worker.introduce() for p, worker in workers.items()}
@@ -442,6 +438,6 @@ def test_who_says_what_makes_no_sense_is_left_out() -> None:
     "data",
     [b"", b"abc", bytes(6), packed({2: b"ab"}) + packed({1: b"cd"}), packed({1: b"ab"}) * 2],
 )
-def test_what_is_no_table_is_refused(data: bytes) -> None:
+def test_what_is_no_table_is_refused(data):
     with pytest.raises(RemoteProtocolError, match="malformed"):
         unpacked(data, 2)

@@ -11,7 +11,7 @@ from p2pgan.mixing import secure_keys as sharing
 from p2pgan.mixing.secure_keys import PRIME, draw, join, split, weights
 
 
-def test_any_so_many_shares_are_enough() -> None:
+def test_any_so_many_shares_are_enough():
     secret = draw(urandom)
     shares = split(secret, (1, 2, 5, 9, 20), 3, urandom)
     for places in combinations(shares, 3):
@@ -22,12 +22,12 @@ def test_any_so_many_shares_are_enough() -> None:
 
 
 @pytest.mark.parametrize("secret", [0, 1, PRIME - 1])
-def test_the_ends_of_the_field_are_shared(secret: int) -> None:
+def test_the_ends_of_the_field_are_shared(secret):
     shares = split(secret, (1, 2, 3), 3, urandom)
     assert join(shares, weights((1, 2, 3))) == secret
 
 
-def test_a_draw_is_below_the_prime() -> None:
+def test_a_draw_is_below_the_prime():
     answers = iter([b"\xff" * 16, (PRIME - 1).to_bytes(16)])
     assert draw(lambda size: next(answers)) == PRIME - 1
 
@@ -37,7 +37,7 @@ def from_list(values: tuple[int, ...]) -> Callable[[int], bytes]:
     return lambda size: next(left).to_bytes(size)
 
 
-def test_one_share_less_looks_the_same_for_every_secret(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_one_share_less_looks_the_same_for_every_secret(monkeypatch):
     """All polynomials over a small field: two of three shares are as often any pair, whatever the
     secret is; three are not."""
     monkeypatch.setattr(sharing, "PRIME", 5)

@@ -30,21 +30,19 @@ def mean_absence(graph: "nx.Graph[int]", *, is_random: bool) -> float:
     return float(np.mean(absences))
 
 
-def test_a_discriminator_goes_where_it_has_not_been_for_longest() -> None:
+def test_a_discriminator_goes_where_it_has_not_been_for_longest():
     rng = np.random.default_rng(0)
     assert stops(["a", "b", "c"], ["c", "b", "new"], rng) == ["new", "b", "c"]
     unknown = {stops([], ["a", "b"], rng)[0] for _ in range(20)}
     assert unknown == {"a", "b"}, "those that it does not know are drawn"
 
 
-def test_a_trail_names_no_node_twice() -> None:
+def test_a_trail_names_no_node_twice():
     assert extended(["a", "b", "c"], "a") == ["b", "c", "a"]
 
 
 @given(seed=st.integers(0, 1000), nodes=st.integers(1, 12), is_random=st.booleans())
-def test_neighbors_change_places_in_pairs_and_none_is_lost(
-    seed: int, nodes: int, is_random: bool
-) -> None:
+def test_neighbors_change_places_in_pairs_and_none_is_lost(seed, nodes, is_random):
     graph = nx.gnp_random_graph(nodes, 0.5, seed=seed)
     tours, rng = Tours(nodes, is_random=is_random), np.random.default_rng(seed)
     for _ in range(5):
@@ -59,7 +57,7 @@ def test_neighbors_change_places_in_pairs_and_none_is_lost(
         assert not graph.subgraph(alone).edges, "two neighbors were both left alone"
 
 
-def test_on_a_ring_they_travel_round_and_round() -> None:
+def test_on_a_ring_they_travel_round_and_round():
     """Ten nodes in ten rounds: 0 to 9 rounds ago, 4.5 in the mean."""
     ring = nx.cycle_graph(10)
     assert mean_absence(ring, is_random=False) == pytest.approx(4.5)
@@ -69,5 +67,5 @@ def test_on_a_ring_they_travel_round_and_round() -> None:
 @pytest.mark.parametrize(
     "graph", [nx.complete_graph(10), nx.random_regular_graph(4, 30, seed=1), nx.path_graph(8)]
 )
-def test_elsewhere_they_come_round_sooner_than_at_random(graph: "nx.Graph[int]") -> None:
+def test_elsewhere_they_come_round_sooner_than_at_random(graph):
     assert mean_absence(graph, is_random=False) < 0.8 * mean_absence(graph, is_random=True)

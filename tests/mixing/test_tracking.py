@@ -20,7 +20,7 @@ def rows(seed: int) -> torch.Tensor:
 
 
 @given(st.integers(0, 1000), st.booleans())
-def test_it_is_the_formula(seed: int, is_pairwise: bool) -> None:
+def test_it_is_the_formula(seed, is_pairwise):
     rng = np.random.default_rng(seed)
     exchanged, corrections = rows(seed), torch.zeros(NODES, SIZE)
     tracking = Tracking(exchanged, corrections)
@@ -46,7 +46,7 @@ def test_it_is_the_formula(seed: int, is_pairwise: bool) -> None:
         np.testing.assert_allclose(corrections.sum(0), 0, atol=1e-4)
 
 
-def test_who_hears_from_nobody_corrects_nothing() -> None:
+def test_who_hears_from_nobody_corrects_nothing():
     exchanged, corrections = rows(0), torch.zeros(NODES, SIZE)
     tracking = Tracking(exchanged, corrections)
     for _ in range(3):
@@ -57,7 +57,7 @@ def test_who_hears_from_nobody_corrects_nothing() -> None:
     assert not corrections.any()
 
 
-def test_who_is_given_networks_has_nothing_to_correct_in_them() -> None:
+def test_who_is_given_networks_has_nothing_to_correct_in_them():
     exchanged, corrections = rows(0), torch.zeros(NODES, SIZE)
     tracking = Tracking(exchanged, corrections)
     exchanged.copy_(rows(1) + 1)
@@ -67,7 +67,7 @@ def test_who_is_given_networks_has_nothing_to_correct_in_them() -> None:
 
 
 @pytest.mark.parametrize("is_amid", [True, False])
-def test_who_recalls_it_goes_on_from_there(is_amid: bool) -> None:
+def test_who_recalls_it_goes_on_from_there(is_amid):
     def played(cut: bool) -> torch.Tensor:
         exchanged, corrections = rows(0), torch.zeros(NODES, SIZE)
         tracking = Tracking(exchanged, corrections)

@@ -24,7 +24,7 @@ from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
 RING = [[1, 4], [2, 0], [3, 1], [4, 2], [0, 3]]
 
 
-def test_each_kind_has_its_weights() -> None:
+def test_each_kind_has_its_weights():
     config = ExchangeConfig(staleness="polynomial:2")
     average = weighting("average", config)
     assert isinstance(average, Averaging)
@@ -38,21 +38,21 @@ def test_each_kind_has_its_weights() -> None:
 
 
 @pytest.mark.parametrize(("staleness", "weight"), [(-3, 1.0), (0, 1.0), (1, 0.25), (3, 0.0625)])
-def test_what_is_old_counts_less(staleness: int, weight: float) -> None:
+def test_what_is_old_counts_less(staleness, weight):
     """And who is ahead is not old."""
     assert Averaging(exponent=2.0).of(9.0, staleness) == weight
     assert Averaging().of(9.0, staleness) == 1.0
 
 
 @pytest.mark.parametrize(("samples", "weight"), [(1, 1), (60, 64), (64, 64), (60_000, 65_536)])
-def test_who_counts_by_images_tells_their_magnitude(samples: int, weight: int) -> None:
+def test_who_counts_by_images_tells_their_magnitude(samples, weight):
     weights = weighting("average", ExchangeConfig(), samples)
     assert isinstance(weights, BySamples)
     assert weights.travels
     assert weights.own == weights.give(3) == weights.own == weight
 
 
-def test_nobody_counts_for_more_than_a_bound() -> None:
+def test_nobody_counts_for_more_than_a_bound():
     weights = BySamples(exponent=1.0, samples=64)
     assert weights.of(16, 0) == 16
     assert weights.of(16, 1) == 8
@@ -61,7 +61,7 @@ def test_nobody_counts_for_more_than_a_bound() -> None:
     assert lie == pytest.approx(MOST_TIMES * own)
 
 
-def test_the_mean_by_images_stays_where_it_is() -> None:
+def test_the_mean_by_images_stays_where_it_is():
     """Over all draws of a permutation, `Σ n_i x_i` is on average what it was."""
     samples_N = np.array([64, 256, 512])
     weights_N = [BySamples(samples=count) for count in samples_N.tolist()]
@@ -74,7 +74,7 @@ def test_the_mean_by_images_stays_where_it_is() -> None:
 
 
 @given(st.integers(1, 9), st.floats(1e-100, 1e6))
-def test_a_sender_keeps_as_much_as_each_gets(receivers: int, own: float) -> None:
+def test_a_sender_keeps_as_much_as_each_gets(receivers, own):
     weights = SumWeights(conserves=True)
     weights.own = own
     piece = weights.give(receivers)
@@ -82,7 +82,7 @@ def test_a_sender_keeps_as_much_as_each_gets(receivers: int, own: float) -> None
     assert math.fsum([weights.own, *[piece] * receivers]) == pytest.approx(own)
 
 
-def test_one_that_conserves_stops_giving_before_nothing_is_left() -> None:
+def test_one_that_conserves_stops_giving_before_nothing_is_left():
     weights = SumWeights(conserves=True)
     rounds = 0
     while weights.may_give(1):
@@ -93,7 +93,7 @@ def test_one_that_conserves_stops_giving_before_nothing_is_left() -> None:
 
 
 @pytest.mark.parametrize("conserves", [False, True])
-def test_no_piece_carries_more_than_a_vector_may(conserves: bool) -> None:
+def test_no_piece_carries_more_than_a_vector_may(conserves):
     """Though others have lied; nothing of what came is lost."""
     weights = SumWeights(conserves=conserves)
     weights.take(6 * MOST_WEIGHT)
@@ -102,7 +102,7 @@ def test_no_piece_carries_more_than_a_vector_may(conserves: bool) -> None:
     assert weights.give(7) == (4 * MOST_WEIGHT + 1) / 8
 
 
-def test_others_average_as_equals_in_the_end() -> None:
+def test_others_average_as_equals_in_the_end():
     """Every message is lost for ten thousand rounds."""
     one, other = SumWeights(conserves=False), SumWeights(conserves=False)
     for weights in (one, other):
@@ -114,7 +114,7 @@ def test_others_average_as_equals_in_the_end() -> None:
 
 @pytest.mark.always
 @given(st.integers(0, 2**32 - 1), st.sampled_from([1, 2]), st.integers(1, 30))
-def test_sums_of_mass_stay_as_they_were(seed: int, fanout: int, rounds: int) -> None:
+def test_sums_of_mass_stay_as_they_were(seed, fanout, rounds):
     """Column sums of mass are 1, rows of `W` are means; against naive loops in float64."""
     rng = np.random.default_rng(seed)
     draw, nodes = push(fanout, 0.7), len(RING)
@@ -148,7 +148,7 @@ def naive(arrivals: object, weights_N: np.ndarray, values_N: np.ndarray) -> np.n
     return np.array(mixed)
 
 
-def test_all_go_to_the_exact_mean_along_one_direction() -> None:
+def test_all_go_to_the_exact_mean_along_one_direction():
     """Where plain averages end elsewhere."""
     rng = np.random.default_rng(1)
     one_way = [[(i + 1) % 5] for i in range(5)]
@@ -161,7 +161,7 @@ def test_all_go_to_the_exact_mean_along_one_direction() -> None:
     np.testing.assert_allclose(values_N, np.full(5, mean), atol=1e-12)
 
 
-def test_who_has_too_little_sends_nothing() -> None:
+def test_who_has_too_little_sends_nothing():
     weights_N = [SumWeights(conserves=True) for _ in range(2)]
     weights_N[0].own = LEAST_WEIGHT
     heard, rows = weighted_rows([[1], [0]], weights_N)

@@ -101,9 +101,7 @@ weathers = st.fixed_dictionaries(
 @pytest.mark.slow
 @QUICK
 @given(rates=weathers, edges=st.sampled_from([PAIR, RING]), seed=st.integers(0, 2**32 - 1))
-def test_an_honest_peer_is_never_refused_for_long(
-    rates: dict[str, float], edges: Any, seed: int
-) -> None:
+def test_an_honest_peer_is_never_refused_for_long(rates, edges, seed):
     """However bad the connections were: as soon as they are good, all talk to all within one
     refusal and the longest wait for an answer; and whatever happened, every vector has an end."""
     party = Weather(edges, rates=rates, seed=seed, iterations=600, wait_s=10.0)
@@ -120,7 +118,7 @@ def test_an_honest_peer_is_never_refused_for_long(
     party.check_every_vector_ends_once()
 
 
-def test_a_half_received_vector_can_cause_a_second_refusal() -> None:
+def test_a_half_received_vector_can_cause_a_second_refusal():
     """The rare exception to the bound above: when one side's refusal ends, the other finds a vector
     of the bad time incomplete, which is its eighth fault. That refusal ends too."""
     rates = {"loss": 0.1, "duplication": 0.3, "corruption": 0.3, "reordering": 0.3}
@@ -137,7 +135,7 @@ def test_a_half_received_vector_can_cause_a_second_refusal() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("what", ["loss", "duplication", "corruption", "reordering"])
-def test_a_bad_link_carries_vectors_all_the_time(what: str, seed: int) -> None:
+def test_a_bad_link_carries_vectors_all_the_time(what, seed):
     """A whole vector forgives a fault: one spoiled message in fifty refuses nobody, however long
     that goes on."""
     party = Weather(PAIR, rates={what: 0.02}, seed=seed, iterations=1000)
@@ -152,9 +150,7 @@ def test_a_bad_link_carries_vectors_all_the_time(what: str, seed: int) -> None:
 
 @QUICK
 @given(rates=weathers, seed=st.integers(0, 2**32 - 1))
-def test_lost_farewells_delay_nobody_beyond_the_drain_time(
-    rates: dict[str, float], seed: int
-) -> None:
+def test_lost_farewells_delay_nobody_beyond_the_drain_time(rates, seed):
     party = Weather(RING, rates=rates, seed=seed, iterations=4, wait_s=1.0, drain_s=3.0)
     party.start()
     ends_s: dict[str, float] = {}
@@ -170,7 +166,7 @@ def test_lost_farewells_delay_nobody_beyond_the_drain_time(
     party.check_closed()
 
 
-def test_an_answer_that_is_lost_is_asked_for_again() -> None:
+def test_an_answer_that_is_lost_is_asked_for_again():
     """Each side's first hello or its welcome is lost, in all four ways at once."""
     party = Weather(PAIR, rates={"loss": 1.0})
     party.start()
@@ -195,7 +191,7 @@ class DeafStar(Weather, Star):
 @pytest.mark.parametrize("system", ["fl", "sync", "async"])
 @QUICK
 @given(seed=st.integers(0, 2**32 - 1))
-def test_a_run_with_a_coordinator_begins_though_hellos_are_lost(system: str, seed: int) -> None:
+def test_a_run_with_a_coordinator_begins_though_hellos_are_lost(system, seed):
     """And though they come twice, which is no new connection."""
     rates = {"loss": 0.3, "duplication": 0.3, "reordering": 0.3}
     star = DeafStar(3, system, rates=rates, seed=seed, wait_s=1000.0, alone_s=1000.0)
@@ -212,7 +208,7 @@ def test_a_run_with_a_coordinator_begins_though_hellos_are_lost(system: str, see
 
 @QUICK
 @given(data=st.data())
-def test_nobody_is_blamed_for_delays(party_of: Callable[..., Any], data: st.DataObject) -> None:
+def test_nobody_is_blamed_for_delays(party_of, data):
     """In whatever order vectors come whole: each is taken or overtaken, and whoever sends one a
     second time is blamed for that alone."""
     party, boot = listener(party_of), "boot-of-B"
@@ -235,7 +231,7 @@ def test_nobody_is_blamed_for_delays(party_of: Callable[..., Any], data: st.Data
     assert party.members["A"].kinds("vector_dropped")[-1]["reason"] == "repeated"
 
 
-def test_what_is_too_old_to_be_known_is_repeated(party_of: Callable[..., Any]) -> None:
+def test_what_is_too_old_to_be_known_is_repeated(party_of):
     party, boot = listener(party_of), "boot-of-B"
     tell_part(party, boot, 1025, 0)
     for counter, reason, faults in [(2, "overtaken", 0), (1, "repeated", 1), (2, "repeated", 2)]:
@@ -244,7 +240,7 @@ def test_what_is_too_old_to_be_known_is_repeated(party_of: Callable[..., Any]) -
         assert party.members["A"].machine.statistics().peers[0].faults == faults
 
 
-def test_the_rest_of_what_was_dropped_is_ignored(party_of: Callable[..., Any]) -> None:
+def test_the_rest_of_what_was_dropped_is_ignored(party_of):
     """Though others were dropped meanwhile."""
     party, boot = listener(party_of), "boot-of-B"
     for counter, index in [(3, 0), (3, 1), (1, 0), (2, 0), (1, 1), (2, 1)]:
@@ -293,7 +289,7 @@ rubbish = st.sampled_from(["malformed", "digest", "order", "begun", "repeated", 
 
 @QUICK
 @given(talk=st.lists(st.tuples(rubbish, st.sampled_from([0.0, 0.1, 5.0, 30.0])), max_size=300))
-def test_rubbish_costs_a_bounded_log(party_of: Callable[..., Any], talk: Any) -> None:
+def test_rubbish_costs_a_bounded_log(party_of, talk):
     """`MAX_FAULTS` lines and a refusal in a minute, whatever is said, and however often it calls
     again."""
     party = party_of(PAIR, groups=(("G", "D"),), iterations=10_000)
@@ -330,7 +326,7 @@ def rubbish_of(kind: str, counter: int) -> ev.Event:
     )
 
 
-def test_nothing_but_rubbish_is_refused_after_so_many_faults(party_of: Callable[..., Any]) -> None:
+def test_nothing_but_rubbish_is_refused_after_so_many_faults(party_of):
     party = party_of(PAIR)
     party.start("A")
     party.tell("A", ev.Received(route=b"B", message=hello("boot-of-B")))
@@ -372,9 +368,7 @@ answers = st.sampled_from(
     after=st.lists(late, max_size=6),
     is_down=st.booleans(),
 )
-def test_nothing_of_a_former_boot_has_any_effect(
-    party_of: Callable[..., Any], before: Any, after: Any, is_down: bool
-) -> None:
+def test_nothing_of_a_former_boot_has_any_effect(party_of, before, after, is_down):
     """Its vectors, farewells and acknowledgments come late, in any order: by the old connection
     that it made, or by ours before that is known to be down."""
     party = party_of(PAIR)
@@ -423,7 +417,7 @@ def say_late(party: Any, message: Message) -> None:
     party.tell("A", ev.Received(route=b"old", message=message, payload=payload))
 
 
-def test_frames_are_still_read_as_they_were_sent() -> None:
+def test_frames_are_still_read_as_they_were_sent():
     """Or what is tried here would be the test's own fault."""
     party = Weather(PAIR, rates={})
     party.start()

@@ -1,11 +1,6 @@
 """Whole runs with a coordinator, without sockets."""
 
-from collections.abc import Callable
-from typing import Any
-
 import pytest
-
-StarOf = Callable[..., Any]
 
 SYSTEMS = [
     ("fl", 3, 3),
@@ -19,9 +14,7 @@ SYSTEMS = [
 
 @pytest.mark.parametrize(("system", "workers", "slots"), SYSTEMS)
 @pytest.mark.parametrize("seed", range(5))
-def test_a_run_ends_in_good_order(
-    star_of: StarOf, system: str, workers: int, slots: int, seed: int
-) -> None:
+def test_a_run_ends_in_good_order(star_of, system, workers, slots, seed):
     star = star_of(workers, system, slots=slots, seed=seed)
     star.start()
     star.settle()

@@ -1,6 +1,5 @@
 """Nodes that save amid the run, with a disk that may be full, and go on from there."""
 
-from collections.abc import Callable
 from itertools import pairwise
 from typing import Any
 
@@ -14,7 +13,6 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.stopping import Chore
 
-PartyOf = Callable[..., Any]
 PAIR = [("A", "B")]
 
 
@@ -23,7 +21,7 @@ def lives(party: Any, node: str, *kinds: str) -> list[str]:
     return [record.kind for record in party.members[node].log if record.kind in kinds]
 
 
-def test_a_peer_saves_every_so_many_rounds_and_at_the_end(party_of: PartyOf) -> None:
+def test_a_peer_saves_every_so_many_rounds_and_at_the_end(party_of):
     party = party_of(PAIR, iterations=10, checkpoint_every=2, is_scored=lambda done: done == 4)
     party.start()
     party.settle()
@@ -38,14 +36,14 @@ def test_a_peer_saves_every_so_many_rounds_and_at_the_end(party_of: PartyOf) -> 
     ]
 
 
-def test_without_checkpoints_it_saves_at_the_end_alone(party_of: PartyOf) -> None:
+def test_without_checkpoints_it_saves_at_the_end_alone(party_of):
     party = party_of(PAIR)
     party.start()
     party.settle()
     assert len(party.members["A"].kinds("checkpoint_saved")) == 1
 
 
-def test_a_full_disk_amid_the_run_is_told_and_borne(party_of: PartyOf) -> None:
+def test_a_full_disk_amid_the_run_is_told_and_borne(party_of):
     party = party_of(PAIR, checkpoint_every=1)
     party.members["A"].has_full_disk = True
     party.start()
@@ -64,7 +62,7 @@ def test_a_full_disk_amid_the_run_is_told_and_borne(party_of: PartyOf) -> None:
     assert party.members["A"].close.failure == ""
 
 
-def test_a_full_disk_at_the_end_is_a_failure(party_of: PartyOf) -> None:
+def test_a_full_disk_at_the_end_is_a_failure(party_of):
     party = party_of(PAIR, checkpoint_every=1)
     party.members["A"].has_full_disk = True
     party.start()
@@ -76,7 +74,7 @@ def test_a_full_disk_at_the_end_is_a_failure(party_of: PartyOf) -> None:
     assert party.members["B"].close.reason == "finished"
 
 
-def test_a_stop_while_it_saves_saves_again_and_leaves(party_of: PartyOf) -> None:
+def test_a_stop_while_it_saves_saves_again_and_leaves(party_of):
     party = party_of(PAIR, checkpoint_every=1)
     party.start()
     party.settle(until=lambda: party.members["A"].phase == "keeping")
@@ -87,7 +85,7 @@ def test_a_stop_while_it_saves_saves_again_and_leaves(party_of: PartyOf) -> None
     assert len(party.members["A"].kinds("checkpoint_saved")) == 2
 
 
-def test_room_that_is_made_at_the_end_is_found(party_of: PartyOf) -> None:
+def test_room_that_is_made_at_the_end_is_found(party_of):
     party = party_of(PAIR)
     party.members["A"].has_full_disk = True
     party.start()
@@ -102,7 +100,7 @@ def test_room_that_is_made_at_the_end_is_found(party_of: PartyOf) -> None:
     assert len(party.members["A"].kinds("checkpoint_saved")) == 1
 
 
-def test_where_time_counts_a_peer_saves_at_the_end_of_a_round(party_of: PartyOf) -> None:
+def test_where_time_counts_a_peer_saves_at_the_end_of_a_round(party_of):
     party = party_of(PAIR, iterations=20, checkpoint_s=25.0)
     party.work_s = {do.Train: 10.0}
     party.start()
@@ -111,7 +109,7 @@ def test_where_time_counts_a_peer_saves_at_the_end_of_a_round(party_of: PartyOf)
     assert saved == [6, 12, 18, 20]
 
 
-def test_after_a_failure_the_next_try_comes_soon_and_then_later(party_of: PartyOf) -> None:
+def test_after_a_failure_the_next_try_comes_soon_and_then_later(party_of):
     """It cuts a round short, which is gone on with."""
     party = party_of(PAIR, iterations=8, checkpoint_s=60.0)
     party.work_s = {do.Train: 100.0}
@@ -136,7 +134,7 @@ def test_after_a_failure_the_next_try_comes_soon_and_then_later(party_of: PartyO
     assert (stopped["iterations"], stopped["rounds"]) == (8, 4)
 
 
-def test_who_is_asked_for_a_checkpoint_saves_amid_a_round_and_goes_on(party_of: PartyOf) -> None:
+def test_who_is_asked_for_a_checkpoint_saves_amid_a_round_and_goes_on(party_of):
     party = party_of(PAIR, iterations=6)
     party.start()
     party.settle(until=lambda: party.members["A"].phase == "training")
@@ -153,9 +151,7 @@ def test_who_is_asked_for_a_checkpoint_saves_amid_a_round_and_goes_on(party_of: 
 
 
 @pytest.mark.parametrize("system", ["fl", "sync", "async"])
-def test_a_coordinator_that_is_asked_saves_after_its_round(
-    star_of: Callable[..., Any], system: str
-) -> None:
+def test_a_coordinator_that_is_asked_saves_after_its_round(star_of, system):
     star = star_of(2, system, checkpoint_every=0)
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -165,7 +161,7 @@ def test_a_coordinator_that_is_asked_saves_after_its_round(
     assert len(star.coordinator.kinds("checkpoint_saved")) == 2
 
 
-def test_a_peer_remembers_what_it_has_met_and_what_it_weighs(party_of: PartyOf) -> None:
+def test_a_peer_remembers_what_it_has_met_and_what_it_weighs(party_of):
     overrides = {node: {"weighting": SumWeights(conserves=False)} for node in "AB"}
     party = party_of(PAIR, iterations=20, checkpoint_every=1, overrides=overrides)
     party.start()
@@ -183,7 +179,7 @@ def test_a_peer_remembers_what_it_has_met_and_what_it_weighs(party_of: PartyOf) 
 
 
 @pytest.mark.parametrize("system", ["fl", "sync", "async"])
-def test_a_coordinator_bears_a_full_disk_as_well(star_of: Callable[..., Any], system: str) -> None:
+def test_a_coordinator_bears_a_full_disk_as_well(star_of, system):
     star = star_of(2, system)
     star.members["coordinator"].has_full_disk = True
     star.start()
@@ -214,9 +210,7 @@ def state(round_: int, iterations: int) -> bytes:
         (7, [0], 4),
     ],
 )
-def test_a_peer_goes_on_where_it_was(
-    party_of: PartyOf, done: int, asked: list[int], rounds: int
-) -> None:
+def test_a_peer_goes_on_where_it_was(party_of, done, asked, rounds):
     """Rounds keep their length and their numbers, also where one was cut short, or was the last."""
     party = party_of(PAIR, iterations=7, overrides={"A": {"state": state(done // 2, done)}})
     party.start()
@@ -242,9 +236,7 @@ def test_a_peer_goes_on_where_it_was(
 
 
 @pytest.mark.parametrize("name", ["agree", "average"])
-def test_one_that_had_finished_takes_the_last_step_with_the_others(
-    party_of: PartyOf, last_step: Any, name: str
-) -> None:
+def test_one_that_had_finished_takes_the_last_step_with_the_others(party_of, last_step, name):
     edges = [("A", "B"), ("B", "C"), ("C", "A")]
     steps = last_step(name, edges, rounds=3)
     party = party_of(edges, last_step=steps, overrides={"A": {"state": state(3, 6)}})
@@ -257,20 +249,18 @@ def test_one_that_had_finished_takes_the_last_step_with_the_others(
 
 
 @pytest.mark.parametrize(("round_", "made"), [(3, 7), (4, 6), (2, 1), (0, 3), (-1, 0)])
-def test_what_another_run_has_made_cannot_be_gone_on_from(
-    party_of: PartyOf, round_: int, made: int
-) -> None:
+def test_what_another_run_has_made_cannot_be_gone_on_from(party_of, round_, made):
     with pytest.raises(LocalProtocolError, match="a run of 6 iterations in rounds of 2"):
         party_of(PAIR, state=state(round_, made))
 
 
 @pytest.mark.parametrize("data", [b"garbage", b"\x80"])
-def test_what_is_no_state_is_refused(party_of: PartyOf, data: bytes) -> None:
+def test_what_is_no_state_is_refused(party_of, data):
     with pytest.raises(LocalProtocolError, match=r"saved state.* at checkpoint"):
         party_of(PAIR, state=data)
 
 
-def test_one_that_was_started_again_is_not_its_own_double(party_of: PartyOf) -> None:
+def test_one_that_was_started_again_is_not_its_own_double(party_of):
     """B was killed, and is back before A has noticed: it knocks until A has."""
     party = party_of(PAIR)
     party.work_s = {do.Train: 100.0}
@@ -292,7 +282,7 @@ def test_one_that_was_started_again_is_not_its_own_double(party_of: PartyOf) -> 
 
 
 @pytest.mark.parametrize("save_s", [0.1, 3.0, 10.0])
-def test_checkpoints_keep_to_their_share_of_a_time_limit(party_of: PartyOf, save_s: float) -> None:
+def test_checkpoints_keep_to_their_share_of_a_time_limit(party_of, save_s):
     party = party_of(PAIR, iterations=200, checkpoint_s=25.0, limit_s=1e6)
     party.work_s = {do.Train: 10.0, do.Save: save_s}
     party.start()
@@ -304,7 +294,7 @@ def test_checkpoints_keep_to_their_share_of_a_time_limit(party_of: PartyOf, save
 
 
 @pytest.mark.parametrize("earlier", range(3))
-def test_one_stall_does_not_put_checkpoints_off(earlier: int) -> None:
+def test_one_stall_does_not_put_checkpoints_off(earlier):
     saves = Chore(60, 0.05)
     for began_s in range(earlier):
         saves.done(began_s, began_s + 1)

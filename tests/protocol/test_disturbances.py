@@ -1,6 +1,5 @@
 """Runs with a coordinator in which much goes wrong, in any order."""
 
-from collections.abc import Callable
 from itertools import product
 from typing import Any
 
@@ -28,8 +27,6 @@ from p2pgan.protocol.messages import (
     Welcome,
 )
 from tests.selection import examples
-
-StarOf = Callable[..., Any]
 
 QUICK = settings(max_examples=examples(40), suppress_health_check=[HealthCheck.too_slow])
 
@@ -89,9 +86,7 @@ def again(star: Any, data: st.DataObject) -> None:
 @pytest.mark.parametrize("system", ["fl", "sync", "async"])
 @QUICK
 @given(data=st.data())
-def test_whatever_happens_the_run_ends_and_the_accounts_are_right(
-    star_of: StarOf, system: str, data: st.DataObject
-) -> None:
+def test_whatever_happens_the_run_ends_and_the_accounts_are_right(star_of, system, data):
     """Frozen workers end at last, by the coordinator's patience or by being thawed."""
     workers = data.draw(st.integers(1, 4), label="workers")
     slots = data.draw(st.integers(1, workers), label="slots")
@@ -176,7 +171,7 @@ messages = st.one_of(
     lead=st.integers(0, 60),
     talk=st.lists(st.tuples(messages, st.booleans(), st.integers(0, 3)), max_size=40),
 )
-def test_nothing_that_a_peer_says_raises(star_of: StarOf, seed: int, lead: int, talk: Any) -> None:
+def test_nothing_that_a_peer_says_raises(star_of, seed, lead, talk):
     """Out of turn, contradicting itself, in the name of others; what is held stays bounded."""
     for system, target in product(["fl", "sync", "async"], ["coordinator", "w0"]):
         star = star_of(2, system, seed=seed, iterations=40)

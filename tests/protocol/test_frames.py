@@ -76,28 +76,26 @@ chunks = st.builds(
 
 
 @given(message=plain)
-def test_messages_come_out_as_they_went_in(message: Message) -> None:
+def test_messages_come_out_as_they_went_in(message):
     assert decode(encode(message)) == (message, b"")
 
 
 @given(message=chunks, payload=st.binary(min_size=1, max_size=4096))
-def test_chunks_come_out_with_their_bytes(message: Chunk, payload: bytes) -> None:
+def test_chunks_come_out_with_their_bytes(message, payload):
     frames = encode(message, payload)
     assert len(frames) == 2
     assert decode(frames) == (message, payload)
 
 
 @given(frames=st.lists(st.binary(max_size=300), max_size=4))
-def test_arbitrary_bytes_give_a_message_or_one_kind_of_error(frames: list[bytes]) -> None:
+def test_arbitrary_bytes_give_a_message_or_one_kind_of_error(frames):
     for tried in (frames, [sealed(frame) for frame in frames[:1]] + frames[1:]):
         with suppress(RemoteProtocolError):
             assert isinstance(decode(tried)[0], Message)
 
 
 @given(message=st.one_of(plain, chunks), data=st.data())
-def test_mutated_messages_give_a_message_or_one_kind_of_error(
-    message: Message, data: st.DataObject
-) -> None:
+def test_mutated_messages_give_a_message_or_one_kind_of_error(message, data):
     """With the checksum of what they are now: it keeps nobody out who means it."""
     whole = encode(message, b"1234" if isinstance(message, Chunk) else b"")[0]
     header = bytearray(whole[:-CHECKSUM_BYTES])
@@ -117,7 +115,7 @@ def test_mutated_messages_give_a_message_or_one_kind_of_error(
 
 
 @given(message=st.one_of(plain, chunks), data=st.data())
-def test_a_wrong_bit_is_noticed(message: Message, data: st.DataObject) -> None:
+def test_a_wrong_bit_is_noticed(message, data):
     payload = b"1234" if isinstance(message, Chunk) else b""
     header, *rest = encode(message, payload)
     bit = data.draw(st.integers(0, 8 * len(header) - 1))
@@ -142,7 +140,7 @@ def header_of(fields: dict[str, Any]) -> bytes:
     return sealed(msgspec.msgpack.encode(fields))
 
 
-def test_fields_of_a_newer_peer_are_ignored() -> None:
+def test_fields_of_a_newer_peer_are_ignored():
     header = header_of({**HELLO, "since_version_2": [1, {"deep": [2]}]})
     message, _ = decode([header])
     assert isinstance(message, Hello)
@@ -167,24 +165,24 @@ def test_fields_of_a_newer_peer_are_ignored() -> None:
     ],
     ids=str,
 )
-def test_fields_out_of_bounds_are_refused(change: dict[str, Any]) -> None:
+def test_fields_out_of_bounds_are_refused(change):
     with pytest.raises(RemoteProtocolError):
         decode([header_of({**HELLO, **change})])
 
 
-def test_an_error_never_shows_what_the_peer_sent() -> None:
+def test_an_error_never_shows_what_the_peer_sent():
     header = header_of({**HELLO, "type": "\x1b[2Jevil"})
     with pytest.raises(RemoteProtocolError) as caught:
         decode([header])
     assert "evil" not in str(caught.value)
 
 
-def test_deep_nesting_is_refused_not_followed() -> None:
+def test_deep_nesting_is_refused_not_followed():
     with pytest.raises(RemoteProtocolError):
         decode([sealed(b"\x82\xa4type\xa5hello\xa1x" + b"\x91" * 8_000)])
 
 
-def test_a_lying_length_allocates_nothing() -> None:
+def test_a_lying_length_allocates_nothing():
     with pytest.raises(RemoteProtocolError):
         decode([sealed(b"\xdf\xff\xff\xff\xff")])
     with pytest.raises(RemoteProtocolError):
@@ -207,7 +205,7 @@ CHUNK = Chunk(clock=1, exchange="A.b.1", nets=("G",), round=1, begin=0, end=4, t
     ],
     ids=["none", "three", "chunk without bytes", "leave with bytes", "long header", "long payload"],
 )
-def test_wrong_frames_are_refused(frames: list[bytes]) -> None:
+def test_wrong_frames_are_refused(frames):
     with pytest.raises(RemoteProtocolError):
         decode(frames)
 
@@ -216,12 +214,12 @@ def test_wrong_frames_are_refused(frames: list[bytes]) -> None:
     ("message", "payload"),
     [(CHUNK, b""), (Leave(clock=1), b"1234"), (CHUNK, bytes(MAX_CHUNK_BYTES + 1))],
 )
-def test_our_own_mistakes_do_not_leave_the_house(message: Message, payload: bytes) -> None:
+def test_our_own_mistakes_do_not_leave_the_house(message, payload):
     with pytest.raises(LocalProtocolError):
         encode(message, payload)
 
 
-def test_the_longest_message_fits() -> None:
+def test_the_longest_message_fits():
     """Bounds of fields and of frames agree: nothing that the types allow is too large."""
     longest = Refuse(clock=2**62, node="界" * MAX_NAME_CHARS, code="界" * MAX_NAME_CHARS,
                      text="界" * MAX_TEXT_CHARS)  # fmt: skip
@@ -248,7 +246,7 @@ def assembler(first: Chunk, expected_bytes: int = len(DATA)) -> Assembler:
 
 
 @given(words=st.integers(1, 300), chunk_bytes=st.integers(4, 500))
-def test_what_was_split_is_joined(words: int, chunk_bytes: int) -> None:
+def test_what_was_split_is_joined(words, chunk_bytes):
     data = bytes(i % 251 for i in range(4 * words))
     sent = pieces(data, chunk_bytes)
     joined = assembler(sent[0][0], len(data))
@@ -260,12 +258,12 @@ def test_what_was_split_is_joined(words: int, chunk_bytes: int) -> None:
     assert all(len(payload) <= chunk_bytes and len(payload) % 4 == 0 for _, payload in sent)
 
 
-def test_the_digest_is_xxh3_128() -> None:
+def test_the_digest_is_xxh3_128():
     assert digest_of(DATA) == xxhash.xxh3_128(DATA).digest()
     assert pieces()[0][0].digest == digest_of(DATA)
 
 
-def test_the_pieces_are_views_not_copies() -> None:
+def test_the_pieces_are_views_not_copies():
     assert all(payload.obj is DATA for _, payload in pieces())
 
 
@@ -301,7 +299,7 @@ def reason_of(change: dict[str, Any], payload: bytes | None = None) -> str:
         ({"exchange": "A.b.2"}, "changed"),
     ],
 )
-def test_a_chunk_that_does_not_continue_is_refused(change: dict[str, Any], reason: str) -> None:
+def test_a_chunk_that_does_not_continue_is_refused(change, reason):
     assert reason_of(change) == reason
 
 
@@ -316,16 +314,16 @@ def test_a_chunk_that_does_not_continue_is_refused(change: dict[str, Any], reaso
     ],
     ids=["empty", "odd", "too long", "other bytes", "too short"],
 )
-def test_wrong_bytes_are_refused(payload: bytes, reason: str) -> None:
+def test_wrong_bytes_are_refused(payload, reason):
     assert reason_of({}, payload=payload) == reason
 
 
-def test_a_size_that_we_do_not_expect_is_refused_before_any_byte() -> None:
+def test_a_size_that_we_do_not_expect_is_refused_before_any_byte():
     with pytest.raises(VectorError, match="196"):
         assembler(pieces()[0][0], expected_bytes=196)
 
 
-def test_all_bytes_in_the_first_chunk_are_not_all_chunks() -> None:
+def test_all_bytes_in_the_first_chunk_are_not_all_chunks():
     """A place that lies does not complete a vector, nor let it grow."""
     head = msgspec.structs.replace(pieces(DATA, 1000)[0][0], end=4)
     joined = assembler(head)
@@ -341,9 +339,7 @@ def test_all_bytes_in_the_first_chunk_are_not_all_chunks() -> None:
 
 
 @pytest.mark.parametrize(("last", "reason"), [(None, "not_finite"), (bytes(8), "digest")])
-def test_numbers_that_are_not_finite_are_refused_if_they_are_what_was_sent(
-    last: bytes | None, reason: str
-) -> None:
+def test_numbers_that_are_not_finite_are_refused_if_they_are_what_was_sent(last, reason):
     """A bit that changes on the way can make a NaN as well, which its sender cannot help."""
     *early, (chunk, payload) = pieces()
     joined = assembler(chunk)

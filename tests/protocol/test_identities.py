@@ -17,7 +17,7 @@ def hello(node: str, boot: str = "of-a-thief") -> Hello:
 
 
 @pytest.fixture
-def party() -> Party:
+def party():
     """A, joined with B and C, which all have keys; B is not there yet."""
     party = Party([("A", "B"), ("A", "C")])
     party.has_keys = True
@@ -46,14 +46,14 @@ def route_of(party: Party, caller: str) -> bytes:
     return party.connections[caller, "A"].route
 
 
-def test_a_run_with_keys_goes_as_one_without(party: Party) -> None:
+def test_a_run_with_keys_goes_as_one_without(party):
     party.start("B")
     party.settle()
     assert {member.phase for member in party.members.values()} == {"closed"}
     assert not any(member.kinds("peer_refused") for member in party.members.values())
 
 
-def test_the_id_of_who_is_away_is_not_to_be_had(party: Party) -> None:
+def test_the_id_of_who_is_away_is_not_to_be_had(party):
     """Without keys C would be B now; with them the owner finds its place free."""
     say(party, "C", hello("B"))
     (refused,) = party.members["A"].kinds("peer_refused")
@@ -66,7 +66,7 @@ def test_the_id_of_who_is_away_is_not_to_be_had(party: Party) -> None:
     assert len(party.members["A"].kinds("peer_refused")) == 1
 
 
-def test_who_is_refused_is_told_whose_key_it_has(party: Party) -> None:
+def test_who_is_refused_is_told_whose_key_it_has(party):
     told = party.members["A"].machine.handle(
         ev.Received(route=b"theirs", message=hello("B"), caller="C"), party.now
     )
@@ -76,7 +76,7 @@ def test_who_is_refused_is_told_whose_key_it_has(party: Party) -> None:
 
 
 @pytest.mark.parametrize("message", [Leave(clock=1), Fetch(clock=1)])
-def test_a_route_does_not_make_a_caller_another(party: Party, message: Message) -> None:
+def test_a_route_does_not_make_a_caller_another(party, message):
     """B's route is free once its connection has ended, and C can claim it."""
     party.start("B")
     meet(party, "B")
@@ -87,7 +87,7 @@ def test_a_route_does_not_make_a_caller_another(party: Party, message: Message) 
     assert after.strangers == before.strangers + 1
 
 
-def test_a_vector_over_another_s_route_is_not_taken(party: Party) -> None:
+def test_a_vector_over_another_s_route_is_not_taken(party):
     party.start("B")
     meet(party, "B")
     before = party.members["A"].machine.statistics().peers
@@ -99,7 +99,7 @@ def test_a_vector_over_another_s_route_is_not_taken(party: Party) -> None:
     assert party.members["A"].machine.statistics().peers == before
 
 
-def test_nobody_is_blamed_for_what_comes_over_its_former_route(party: Party) -> None:
+def test_nobody_is_blamed_for_what_comes_over_its_former_route(party):
     party.start("B")
     meet(party, "B")
     for _ in range(20):

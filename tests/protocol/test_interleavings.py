@@ -1,6 +1,5 @@
 """Any order of what can happen, and anything that a peer may say."""
 
-from collections.abc import Callable
 from typing import Any, get_args
 
 import pytest
@@ -35,9 +34,7 @@ RING = [("A", "B"), ("B", "C"), ("C", "D"), ("D", "A")]
 
 @settings(max_examples=120, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(data=st.data())
-def test_any_order_of_deliveries_losses_and_stops(
-    party_of: Callable[..., Any], last_step: Any, data: st.DataObject
-) -> None:
+def test_any_order_of_deliveries_losses_and_stops(party_of, last_step, data):
     """Connections break and come back, nodes stop or fail: the accounts are right at the end."""
     edges = data.draw(st.sampled_from([PAIR, RING]))
     name = data.draw(st.sampled_from([None, "agree", "average"]))
@@ -141,9 +138,7 @@ messages = st.one_of(
         max_size=60,
     )
 )
-def test_nothing_that_a_peer_says_raises(
-    party_of: Callable[..., Any], last_step: Any, talk: Any
-) -> None:
+def test_nothing_that_a_peer_says_raises(party_of, last_step, talk):
     """Also out of turn, contradicting itself, under other names; and the accounts stay bounded."""
     for name in ("agree", "average"):
         listen(party_of, last_step, name, "push", talk)

@@ -1,14 +1,9 @@
 """What all machines share, seen on every kind of node."""
 
-from collections.abc import Callable
-from typing import Any
-
 import pytest
 
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
-
-StarOf = Callable[..., Any]
 
 NODES = pytest.mark.parametrize(
     ("system", "node"), [(s, n) for s in ("fl", "sync", "async") for n in ("coordinator", "w0")]
@@ -16,9 +11,7 @@ NODES = pytest.mark.parametrize(
 
 
 @NODES
-def test_work_that_was_not_asked_for_is_our_own_mistake(
-    star_of: StarOf, system: str, node: str
-) -> None:
+def test_work_that_was_not_asked_for_is_our_own_mistake(star_of, system, node):
     star = star_of(2, system)
     star.start()
     star.settle(until=lambda: not star.members[node].work and star.members[node].phase != "idle")
@@ -28,7 +21,7 @@ def test_work_that_was_not_asked_for_is_our_own_mistake(
 
 
 @NODES
-def test_an_abort_closes_at_once(star_of: StarOf, system: str, node: str) -> None:
+def test_an_abort_closes_at_once(star_of, system, node):
     star = star_of(2, system, alone_s=9.0)
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -44,9 +37,7 @@ def test_an_abort_closes_at_once(star_of: StarOf, system: str, node: str) -> Non
 
 @NODES
 @pytest.mark.parametrize("seed", range(4))
-def test_work_that_fails_ends_the_node_and_leaves_the_others_to_it(
-    star_of: StarOf, system: str, node: str, seed: int
-) -> None:
+def test_work_that_fails_ends_the_node_and_leaves_the_others_to_it(star_of, system, node, seed):
     star = star_of(2, system, seed=seed, alone_s=9.0)
     star.start()
     star.settle(until=lambda: star.members[node].work is not None)
@@ -60,7 +51,7 @@ def test_work_that_fails_ends_the_node_and_leaves_the_others_to_it(
 
 @NODES
 @pytest.mark.parametrize("steps", range(0, 120, 15))
-def test_it_can_be_stopped_at_any_time(star_of: StarOf, system: str, node: str, steps: int) -> None:
+def test_it_can_be_stopped_at_any_time(star_of, system, node, steps):
     star = star_of(3, system, slots=2, alone_s=9.0, seed=steps)
     star.start()
     left = iter(range(steps))
@@ -75,7 +66,7 @@ def test_it_can_be_stopped_at_any_time(star_of: StarOf, system: str, node: str, 
 
 
 @NODES
-def test_its_statistics_are_of_its_peers(star_of: StarOf, system: str, node: str) -> None:
+def test_its_statistics_are_of_its_peers(star_of, system, node):
     star = star_of(2, system)
     star.start()
     star.settle()

@@ -6,16 +6,16 @@ from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.messages import Message, RefusalCode
 
 
-def test_every_message_has_its_own_tag() -> None:
+def test_every_message_has_its_own_tag():
     tags = [message.__struct_config__.tag for message in get_args(Message)]
     assert len(set(tags)) == len(tags) == 43
 
 
-def test_messages_cannot_be_changed() -> None:
+def test_messages_cannot_be_changed():
     assert all(message.__struct_config__.frozen for message in get_args(Message))
 
 
-def test_refusal_codes_travel() -> None:
+def test_refusal_codes_travel():
     from p2pgan.protocol.messages import Refuse
 
     for code in get_args(RefusalCode):

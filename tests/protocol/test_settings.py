@@ -41,17 +41,17 @@ def settings(**changes: Any) -> PeerSettings:
     ],
     ids=str,
 )
-def test_settings_that_no_peer_would_accept_are_refused(change: dict[str, Any]) -> None:
+def test_settings_that_no_peer_would_accept_are_refused(change):
     with pytest.raises(LocalProtocolError):
         settings(**change)
 
 
-def test_a_vector_is_as_long_as_its_networks() -> None:
+def test_a_vector_is_as_long_as_its_networks():
     assert settings().bytes_of(("G", "D")) == 12
     assert settings().bytes_of(("D",)) == 4
 
 
-def test_the_clock_is_ahead_of_everything_seen_and_said() -> None:
+def test_the_clock_is_ahead_of_everything_seen_and_said():
     core = Core(settings())
     assert [core.tick(), core.tick()] == [1, 2]
     core.observe(10)
@@ -64,7 +64,7 @@ def test_the_clock_is_ahead_of_everything_seen_and_said() -> None:
     assert core.take() == []
 
 
-def test_the_clock_does_not_follow_into_the_far_future() -> None:
+def test_the_clock_does_not_follow_into_the_far_future():
     core = Core(settings())
     core.observe(MAX_CLOCK_JUMP)
     assert core.clock == MAX_CLOCK_JUMP + 1
@@ -72,7 +72,7 @@ def test_the_clock_does_not_follow_into_the_far_future() -> None:
     assert core.clock == 2 * MAX_CLOCK_JUMP + 2
 
 
-def test_wider_networks_have_more_time() -> None:
+def test_wider_networks_have_more_time():
     local, lan, wan = (PRESETS[name] for name in ("local", "lan", "wan"))
     for one, other in ((local, lan), (lan, wan)):
         assert one.suspicion * one.probe_s < other.suspicion * other.probe_s
@@ -82,7 +82,7 @@ def test_wider_networks_have_more_time() -> None:
 
 
 @pytest.mark.parametrize("field", ["probe_s", "timeout_s", "suspicion", "rumor_s", "helpers"])
-def test_times_are_above_zero(field: str) -> None:
+def test_times_are_above_zero(field):
     values = {"probe_s": 1.0, "timeout_s": 0.5, "suspicion": 3.0, "rumor_s": 0.1, "helpers": 3}
     with pytest.raises(LocalProtocolError):
         Timing(**{**values, field: -1})  # type: ignore[arg-type]

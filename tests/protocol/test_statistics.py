@@ -1,13 +1,11 @@
 """What a status page shows."""
 
 import dataclasses
-from collections.abc import Callable
-from typing import Any
 
 import pytest
 
 
-def test_a_snapshot_tells_the_story_and_cannot_be_changed(party_of: Callable[..., Any]) -> None:
+def test_a_snapshot_tells_the_story_and_cannot_be_changed(party_of):
     party = party_of([("A", "B"), ("A", "C")], iterations=20)
     party.start()
     party.settle(until=lambda: len(party.logged("vector_sent")) > 6)
@@ -22,7 +20,7 @@ def test_a_snapshot_tells_the_story_and_cannot_be_changed(party_of: Callable[...
         told.round = 9
 
 
-def test_a_finished_run_shows_who_left(party_of: Callable[..., Any]) -> None:
+def test_a_finished_run_shows_who_left(party_of):
     party = party_of([("A", "B")])
     party.start()
     party.settle()

@@ -1,6 +1,5 @@
 """A node whose neighbors say that somebody else goes by its id."""
 
-from collections.abc import Callable
 from typing import Any
 
 from p2pgan.protocol import events as ev
@@ -10,7 +9,7 @@ from tests.protocol.party import Party
 STAR = [("A", "B"), ("A", "C"), ("A", "D")]
 
 
-def test_one_neighbor_alone_cannot_talk_a_node_out_of_its_id(party_of: Callable[..., Any]) -> None:
+def test_one_neighbor_alone_cannot_talk_a_node_out_of_its_id(party_of):
     party = party_of(STAR)
     party.start()
     machine = party.members["A"].machine
@@ -38,9 +37,7 @@ def gathering(party: Party, *deniers: str) -> Any:
     return party.members["A"]
 
 
-def test_the_first_to_answer_cannot_keep_a_node_from_starting(
-    party_of: Callable[..., Any],
-) -> None:
+def test_the_first_to_answer_cannot_keep_a_node_from_starting(party_of):
     """The others are still to answer, and take it for its owner."""
     party = party_of(STAR)
     member = gathering(party, "B")
@@ -50,15 +47,13 @@ def test_the_first_to_answer_cannot_keep_a_node_from_starting(
     assert member.close.reason == "finished"
 
 
-def test_an_id_is_taken_once_all_have_said_so(party_of: Callable[..., Any]) -> None:
+def test_an_id_is_taken_once_all_have_said_so(party_of):
     party = party_of(STAR)
     member = gathering(party, "B", "C", "D")
     assert (member.close.reason, party.now) == ("refused", 0.0)
 
 
-def test_who_does_not_come_in_time_has_no_say_in_whose_an_id_is(
-    party_of: Callable[..., Any],
-) -> None:
+def test_who_does_not_come_in_time_has_no_say_in_whose_an_id_is(party_of):
     party = party_of(STAR, wait_s=7.0)
     member = gathering(party, "B")
     party.tell("A", ev.LinkUp(peer="C"))  # which says nothing, as D

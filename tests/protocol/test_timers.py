@@ -7,7 +7,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.core import Core
 from p2pgan.protocol.timers import KNOWN_MIN, REMEMBERED, Alarms, Deadline, DeadlineSettings
 from tests.protocol.cores import PEERS, new_core
 
@@ -21,20 +20,18 @@ def after(times_s: list[float], **settings: float) -> float:
     return deadline.limit_s
 
 
-def test_at_first_it_is_a_constant() -> None:
+def test_at_first_it_is_a_constant():
     assert after([0.1] * (KNOWN_MIN - 1), first_s=30.0) == 30.0
     assert after([0.1] * KNOWN_MIN, first_s=30.0) < 30.0
 
 
 @given(st.lists(st.floats(0, 1e4), max_size=KNOWN_MIN - 1), st.floats(0.1, 100))
-def test_the_first_answers_make_it_longer_but_never_shorter(
-    times_s: list[float], first_s: float
-) -> None:
+def test_the_first_answers_make_it_longer_but_never_shorter(times_s, first_s):
     assert after(times_s, first_s=first_s) == max([first_s, *(4 * time_s for time_s in times_s)])
 
 
 @pytest.mark.parametrize("count", [0, 1, KNOWN_MIN - 1, KNOWN_MIN])
-def test_it_knows_how_much_it_knows(count: int) -> None:
+def test_it_knows_how_much_it_knows(count):
     deadline = Deadline(DeadlineSettings(min_s=2.0))
     for _ in range(count):
         deadline.observe(0.5)
@@ -43,9 +40,7 @@ def test_it_knows_how_much_it_knows(count: int) -> None:
 
 
 @given(times, st.floats(0, 10), st.floats(0.01, 5))
-def test_then_it_is_the_median_and_a_multiple_of_the_spread(
-    times_s: list[float], spread: float, min_s: float
-) -> None:
+def test_then_it_is_the_median_and_a_multiple_of_the_spread(times_s, spread, min_s):
     last = times_s[-REMEMBERED:]
     middle = median(last)
     deviation = median([abs(time_s - middle) for time_s in last])
@@ -54,24 +49,24 @@ def test_then_it_is_the_median_and_a_multiple_of_the_spread(
 
 
 @given(times)
-def test_it_is_never_below_the_minimum_nor_the_median(times_s: list[float]) -> None:
+def test_it_is_never_below_the_minimum_nor_the_median(times_s):
     limit_s = after(times_s, min_s=2.0)
     assert limit_s >= 2.0
     assert limit_s >= 1.5 * median(times_s[-REMEMBERED:])
 
 
 @given(st.floats(0.5, 2.0), st.floats(0, 1e6))
-def test_a_few_that_are_late_do_not_move_it_much(usual_s: float, late_s: float) -> None:
+def test_a_few_that_are_late_do_not_move_it_much(usual_s, late_s):
     usual = [usual_s] * 20
     assert after([*usual, late_s, late_s], min_s=0.1) == after(usual, min_s=0.1)
 
 
-def test_it_follows_machines_that_become_slower() -> None:
+def test_it_follows_machines_that_become_slower():
     fast = [0.1, 0.2] * 40
     assert after([*fast, *([5.0] * REMEMBERED)], min_s=0.1) == 7.5
 
 
-def test_a_time_below_nothing_is_none() -> None:
+def test_a_time_below_nothing_is_none():
     assert after([-1.0] * KNOWN_MIN, min_s=0.5) == 0.5
 
 
@@ -79,11 +74,11 @@ TIMER = "alarm"
 
 
 @pytest.fixture
-def core() -> Core:
+def core():
     return new_core()
 
 
-def test_one_timer_serves_all_and_ends_with_the_last(core: Core) -> None:
+def test_one_timer_serves_all_and_ends_with_the_last(core):
     alarms = Alarms[str](core, TIMER)
     alarms.put("B", 3.0)
     alarms.put("C", 5.0)
@@ -100,7 +95,7 @@ def test_one_timer_serves_all_and_ends_with_the_last(core: Core) -> None:
     assert core.take() == [do.CancelTimer(name=TIMER)]
 
 
-def test_those_that_are_due_come_in_order_and_the_others_later(core: Core) -> None:
+def test_those_that_are_due_come_in_order_and_the_others_later(core):
     alarms = Alarms[str](core, TIMER)
     for peer, delay_s in (("B", 3.0), ("C", 5.0), ("D", 2.0)):
         alarms.put(peer, delay_s)
@@ -121,7 +116,7 @@ def test_those_that_are_due_come_in_order_and_the_others_later(core: Core) -> No
         )
     )
 )
-def test_nothing_is_forgotten_and_nothing_due_in_vain(steps: list[tuple[str, str, int]]) -> None:
+def test_nothing_is_forgotten_and_nothing_due_in_vain(steps):
     """Against a plain table of times; the shell's timer is played as a shell would."""
     core = new_core()
     alarms = Alarms[str](core, TIMER)
@@ -151,7 +146,7 @@ def test_nothing_is_forgotten_and_nothing_due_in_vain(steps: list[tuple[str, str
             assert alarms.has(p) == (p in due_s)
 
 
-def test_all_can_be_dropped_at_once(core: Core) -> None:
+def test_all_can_be_dropped_at_once(core):
     alarms = Alarms[str](core, TIMER)
     alarms.put("B", 1.0)
     alarms.put("C", 2.0)

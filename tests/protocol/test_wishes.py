@@ -21,7 +21,7 @@ def training_party(party_of: Callable[..., Any], **choices: Any) -> Any:
     return party
 
 
-def test_a_pause_ends_the_training_and_keeps_the_round(party_of: Callable[..., Any]) -> None:
+def test_a_pause_ends_the_training_and_keeps_the_round(party_of):
     """The round goes on where it was: iterations, losses and seconds are of both parts."""
     party = training_party(party_of)
     a = party.members["A"]
@@ -44,7 +44,7 @@ def test_a_pause_ends_the_training_and_keeps_the_round(party_of: Callable[..., A
     assert second["train_s"] == pytest.approx(0.1)
 
 
-def test_a_pause_amid_other_work_comes_after_it(party_of: Callable[..., Any]) -> None:
+def test_a_pause_amid_other_work_comes_after_it(party_of):
     party = training_party(party_of, iterations=100)
     a = party.members["A"]
     party.work_s = {do.Mix: 1.0}
@@ -59,7 +59,7 @@ def test_a_pause_amid_other_work_comes_after_it(party_of: Callable[..., Any]) ->
     party.check_accounts()
 
 
-def test_a_pause_before_the_others_are_there_lasts(party_of: Callable[..., Any]) -> None:
+def test_a_pause_before_the_others_are_there_lasts(party_of):
     party = party_of(PAIR)
     party.start("A")
     party.tell("A", ev.PauseRequested())
@@ -68,9 +68,7 @@ def test_a_pause_before_the_others_are_there_lasts(party_of: Callable[..., Any])
     assert party.members["A"].work is None
 
 
-def test_whoever_goes_on_before_the_training_has_ended_loses_nothing(
-    party_of: Callable[..., Any],
-) -> None:
+def test_whoever_goes_on_before_the_training_has_ended_loses_nothing(party_of):
     party = training_party(party_of)
     for wish in (ev.PauseRequested(), ev.ResumeRequested()):
         party.tell("A", wish)
@@ -80,7 +78,7 @@ def test_whoever_goes_on_before_the_training_has_ended_loses_nothing(
 
 
 @pytest.mark.parametrize("has_paused", [False, True])
-def test_a_node_that_pauses_can_be_stopped(party_of: Callable[..., Any], has_paused: bool) -> None:
+def test_a_node_that_pauses_can_be_stopped(party_of, has_paused):
     party = training_party(party_of)
     party.tell("A", ev.PauseRequested())
     if has_paused:
@@ -94,7 +92,7 @@ def test_a_node_that_pauses_can_be_stopped(party_of: Callable[..., Any], has_pau
 
 
 @pytest.mark.parametrize("exchange", ["push", "pair"])
-def test_the_others_go_on_while_one_pauses(party_of: Callable[..., Any], exchange: str) -> None:
+def test_the_others_go_on_while_one_pauses(party_of, exchange):
     party = training_party(party_of, exchange=exchange)
     party.tell("A", ev.PauseRequested())
     party.settle(until=lambda: len(party.members["B"].kinds("round_finished")) == 2)
@@ -106,7 +104,7 @@ def test_the_others_go_on_while_one_pauses(party_of: Callable[..., Any], exchang
 
 
 @pytest.mark.parametrize("is_paused", [False, True])
-def test_scores_come_amid_a_round(party_of: Callable[..., Any], is_paused: bool) -> None:
+def test_scores_come_amid_a_round(party_of, is_paused):
     party = training_party(party_of)
     a = party.members["A"]
     assert a.machine.statistics().scores is None
@@ -126,7 +124,7 @@ def test_scores_come_amid_a_round(party_of: Callable[..., Any], is_paused: bool)
 
 
 @pytest.mark.parametrize("wish", WISHES, ids=lambda wish: type(wish).__name__)
-def test_who_is_about_to_end_grants_nothing(party_of: Callable[..., Any], wish: Any) -> None:
+def test_who_is_about_to_end_grants_nothing(party_of, wish):
     party = training_party(party_of)
     machine = party.members["A"].machine
     party.tell("A", ev.StopRequested())
@@ -137,9 +135,7 @@ def test_who_is_about_to_end_grants_nothing(party_of: Callable[..., Any], wish: 
     assert "shutting down" in machine.objection(wish)
 
 
-def test_who_has_made_its_iterations_has_nothing_to_pause(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_who_has_made_its_iterations_has_nothing_to_pause(party_of, last_step):
     party = party_of(PAIR, last_step=last_step("agree", PAIR, rounds=2))
     party.start()
     party.settle(until=lambda: party.members["A"].phase == "settling")
@@ -152,9 +148,7 @@ def test_who_has_made_its_iterations_has_nothing_to_pause(
 
 
 @pytest.mark.parametrize("wish", WISHES, ids=lambda wish: type(wish).__name__)
-def test_nodes_with_a_coordinator_say_that_they_cannot(
-    star_of: Callable[..., Any], wish: Any
-) -> None:
+def test_nodes_with_a_coordinator_say_that_they_cannot(star_of, wish):
     star = star_of(2, "fl")
     star.start()
     for node, member in star.members.items():
@@ -164,7 +158,7 @@ def test_nodes_with_a_coordinator_say_that_they_cannot(
     star.check_closed()
 
 
-def test_hanging_work_is_told_once_and_so_is_its_end(party_of: Callable[..., Any]) -> None:
+def test_hanging_work_is_told_once_and_so_is_its_end(party_of):
     party = training_party(party_of)
     machine = party.members["A"].machine
     for is_stalled in (True, True, False, False):
@@ -177,7 +171,7 @@ def test_hanging_work_is_told_once_and_so_is_its_end(party_of: Callable[..., Any
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_wishes_at_any_moment_lose_nothing(party_of: Callable[..., Any], seed: int) -> None:
+def test_wishes_at_any_moment_lose_nothing(party_of, seed):
     """At random, by the party's own draws; in the end all is resumed."""
     party = party_of(PAIR, seed=seed, iterations=20, exchange_every=4)
     party.work_s = {do.Train: 1.0}
@@ -198,7 +192,7 @@ def test_wishes_at_any_moment_lose_nothing(party_of: Callable[..., Any], seed: i
         }  # fmt: skip
 
 
-def test_who_pauses_saves_at_once_and_pauses_on(party_of: Callable[..., Any]) -> None:
+def test_who_pauses_saves_at_once_and_pauses_on(party_of):
     party = party_of([("A", "B")], iterations=20)
     party.start()
     party.settle(until=lambda: party.members["A"].phase == "training")

@@ -40,13 +40,13 @@ def unpacked(version: str, folder: Path) -> Path:
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
-def stored(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def stored(request, tmp_path_factory):
     """A folder with runs of a released version."""
     return unpacked(request.param, tmp_path_factory.mktemp("released"))
 
 
 @pytest.fixture(scope="module", params=LATER)
-def later(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def later(request, tmp_path_factory):
     """The same for a version after 0.1.0. Tests change only copies of these runs."""
     return unpacked(request.param, tmp_path_factory.mktemp("released"))
 
@@ -82,7 +82,7 @@ def contents(folder: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
-def test_every_archive_with_a_run_has_its_readings() -> None:
+def test_every_archive_with_a_run_has_its_readings():
     archives = {path.name.removesuffix(".tar.xz") for path in HERE.glob("*.tar.xz")}
     assert archives >= READINGS.keys() >= {f"0.{minor}.0" for minor in range(1, 8)}
 
@@ -91,7 +91,7 @@ def test_every_archive_with_a_run_has_its_readings() -> None:
 @pytest.mark.full_size
 @pytest.mark.filterwarnings("ignore::UserWarning")
 @pytest.mark.parametrize("archive", READINGS)
-def test_stored_runs_give_the_same_figures_images_and_guarantees(archive: str, tmp_path: Path):
+def test_stored_runs_give_the_same_figures_images_and_guarantees(archive, tmp_path):
     before = contents(unpacked(archive, tmp_path))
     read = make_released.readings(tmp_path)
     assert list(changes(READINGS[archive], read, archive, tolerance=2e-3)) == []
@@ -102,7 +102,7 @@ def test_stored_runs_give_the_same_figures_images_and_guarantees(archive: str, t
 @pytest.mark.full_size
 @pytest.mark.filterwarnings("ignore::UserWarning")
 @pytest.mark.parametrize("archive", READINGS)
-def test_stored_generators_export(archive: str, tmp_path: Path) -> None:
+def test_stored_generators_export(archive, tmp_path):
     unpack(archive, tmp_path / "stored")
     for number, (name, read) in enumerate(READINGS[archive].items()):
         if "samples" in read:
@@ -112,7 +112,7 @@ def test_stored_generators_export(archive: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.always
-def test_settings_and_networks_of_stored_runs_open(stored: Path) -> None:
+def test_settings_and_networks_of_stored_runs_open(stored):
     assert read_settings(stored / "mine.toml")["train"] == {"loss": "hinge"}
     for name in ("lockstep", "daemons"):
         run = Run.open(stored / name)
@@ -121,7 +121,7 @@ def test_settings_and_networks_of_stored_runs_open(stored: Path) -> None:
 
 
 @pytest.mark.slow
-def test_the_best_checkpoints_of_a_stored_run_open(later: Path) -> None:
+def test_the_best_checkpoints_of_a_stored_run_open(later):
     best = p2pgan.open(later / "lockstep").at_checkpoint("best")
     assert best.nodes == ["0", "1"]
     assert best.sample(3, node="1").shape == (3, 1, 8, 8)
@@ -129,9 +129,7 @@ def test_the_best_checkpoints_of_a_stored_run_open(later: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["lockstep", "virtual"])
-def test_a_stored_simulation_resumes_with_its_own_settings(
-    later: Path, tmp_path: Path, name: str
-) -> None:
+def test_a_stored_simulation_resumes_with_its_own_settings(later, tmp_path, name):
     run = shutil.copytree(later / name, tmp_path / name)
     settings = read_settings(run / "run.toml") | {"iterations": make_released.RESUMED_ITERATIONS}
     last = make_released.resumed(run)
@@ -145,7 +143,7 @@ def test_a_stored_simulation_resumes_with_its_own_settings(
 
 
 @pytest.mark.slow
-def test_a_stored_daemon_goes_on(stored: Path) -> None:
+def test_a_stored_daemon_goes_on(stored):
     """Its settings, log, keys and checkpoint are those of the old version."""
     run = stored / "daemons"
     overlay = run / "overlay.json"  # somebody else may have the ports of that day

@@ -1,6 +1,5 @@
 """Whose generator is taken when nobody names a node."""
 
-from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,8 +18,6 @@ from p2pgan.results.best_node import taken
 from p2pgan.results.saved import Run
 from tests.cli.saved_runs import initial
 
-Write = Callable[[Path, Iterable[tuple[str, Body]]], None]
-
 
 def run_of(path: Path, saved: str) -> Run:
     """A run of three nodes, with a file where networks of some would be."""
@@ -37,7 +34,7 @@ def scored(node: str, iterations: int, fid: float | None) -> tuple[str, Body]:
     return node, Scores(round=iterations, iterations=iterations, fid=fid, ms=fid, samples=500)
 
 
-def test_the_lowest_of_the_latest_scores(tmp_path: Path, write: Write) -> None:
+def test_the_lowest_of_the_latest_scores(tmp_path, write):
     first = [scored("0", 1, 3.0), scored("1", 1, 90.0), scored("2", 1, 5.0)]
     write(tmp_path / "events.jsonl", [*first, scored("0", 2, 80.0), scored("1", 2, 70.0)])
     best = taken(run_of(tmp_path, "01"), None)
@@ -46,13 +43,13 @@ def test_the_lowest_of_the_latest_scores(tmp_path: Path, write: Write) -> None:
     assert str(named) == "node 0 (FID 80 on 500 images by `digits`)"
 
 
-def test_who_has_diverged_is_not_taken(tmp_path: Path, write: Write) -> None:
+def test_who_has_diverged_is_not_taken(tmp_path, write):
     write(tmp_path / "events.jsonl", [scored("0", 1, None), scored("1", 1, 90.0)])
     run = run_of(tmp_path, "01")
     assert taken(run, None).node == "1"
 
 
-def test_nobody_is_the_best(tmp_path: Path, write: Write) -> None:
+def test_nobody_is_the_best(tmp_path, write):
     run = run_of(tmp_path, "01")
     with pytest.raises(RecordError, match="`--node`"):
         taken(run, None)
@@ -61,11 +58,11 @@ def test_nobody_is_the_best(tmp_path: Path, write: Write) -> None:
         taken(run, None)
 
 
-def test_one_alone_needs_no_scores(tmp_path: Path) -> None:
+def test_one_alone_needs_no_scores(tmp_path):
     assert str(taken(run_of(tmp_path, "2"), None)) == "node 2"
 
 
-def test_everybody_s_images_decide_where_all_know_them(tmp_path: Path, write: Write) -> None:
+def test_everybody_s_images_decide_where_all_know_them(tmp_path, write):
     def both(own: float, of_all: float) -> Body:
         return Scores(
             round=1,
@@ -89,7 +86,7 @@ def keep(run: Run, node: str, iterations: int) -> None:
     save(run.file(node), networks, run.model)
 
 
-def test_own_fids_decide_unless_every_node_has_a_shared_one(tmp_path: Path, write: Write) -> None:
+def test_own_fids_decide_unless_every_node_has_a_shared_one(tmp_path, write):
     shared = Scores(round=1, iterations=1, fid=50, ms=1, samples=500, fid_all=1)
     write(tmp_path / "events.jsonl", [("0", shared), scored("1", 1, 20.0), scored("2", 1, 10.0)])
     assert taken(run_of(tmp_path, "012"), None).node == "2"
@@ -97,8 +94,8 @@ def test_own_fids_decide_unless_every_node_has_a_shared_one(tmp_path: Path, writ
 
 @pytest.mark.parametrize(("collapsed", "best", "warnings"), [("0", "1", 0), ("01", "0", 1)])
 def test_a_collapsed_generator_is_taken_only_as_a_last_resort(
-    tmp_path: Path, write: Write, collapsed: str, best: str, warnings: int
-) -> None:
+    tmp_path, write, collapsed, best, warnings
+):
     write(tmp_path / "events.jsonl", [scored("0", 1, 10.0), scored("1", 1, 90.0)])
     said: list[str] = []
     run = replace(run_of(tmp_path, "01"), say=said.append)
@@ -107,9 +104,7 @@ def test_a_collapsed_generator_is_taken_only_as_a_last_resort(
     assert sum("has collapsed" in line for line in said) == warnings
 
 
-def test_best_checkpoints_are_ranked_by_the_scores_of_their_time(
-    tmp_path: Path, write: Write
-) -> None:
+def test_best_checkpoints_are_ranked_by_the_scores_of_their_time(tmp_path, write):
     early = [scored("0", 3, 20.0), scored("1", 3, 10.0), scored("1", 3, 25.0)]
     write(tmp_path / "events.jsonl", [*early, scored("0", 7, 5.0), scored("1", 7, 40.0)])
     run = replace(run_of(tmp_path, "01"), kept="best")
@@ -120,9 +115,7 @@ def test_best_checkpoints_are_ranked_by_the_scores_of_their_time(
     assert (best.node, best.fid, best.best_at) == ("1", 10, 3)
 
 
-def test_a_private_run_takes_the_longest_training_and_ignores_scores(
-    tmp_path: Path, write: Write
-) -> None:
+def test_a_private_run_takes_the_longest_training_and_ignores_scores(tmp_path, write):
     write(tmp_path / "events.jsonl", [scored("0", 3, 10.0), scored("1", 7, 90.0)])
     run = run_of(tmp_path, "01")
     keep(run, "0", 3)
@@ -131,7 +124,7 @@ def test_a_private_run_takes_the_longest_training_and_ignores_scores(
     assert taken(replace(run, config=private), None).node == "1"
 
 
-def test_personalized_generators_need_a_named_node(tmp_path: Path) -> None:
+def test_personalized_generators_need_a_named_node(tmp_path):
     run = replace(run_of(tmp_path, "01"), kept="personal")
     for node in "01":
         run.file(node).touch()

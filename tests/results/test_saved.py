@@ -24,7 +24,7 @@ from tests.plan.experiments import NOWHERE
 
 
 @pytest.fixture
-def copy(finished: Path, tmp_path: Path) -> Path:
+def copy(finished, tmp_path):
     """The same, to be tampered with."""
     return Path(shutil.copytree(finished, tmp_path / "copy"))
 
@@ -36,7 +36,7 @@ def complaint(kind: type[P2PGanError], run: Run, node: str = "0") -> str:
     return str(caught.value)
 
 
-def test_images_are_as_contracted(finished: Path) -> None:
+def test_images_are_as_contracted(finished):
     images = Run.open(finished).images("1", 7, 3)
     assert images.dtype == np.float32
     assert images.shape == (7, 1, 8, 8)
@@ -45,7 +45,7 @@ def test_images_are_as_contracted(finished: Path) -> None:
     assert images.std() > 0.05
 
 
-def test_the_seed_and_the_node_decide_the_images(finished: Path) -> None:
+def test_the_seed_and_the_node_decide_the_images(finished):
     run = Run.open(finished)
     images = run.images("0", 5, 1)
     assert np.array_equal(images, Run.open(finished).images("0", 5, 1))
@@ -53,7 +53,7 @@ def test_the_seed_and_the_node_decide_the_images(finished: Path) -> None:
     assert not np.array_equal(images, run.images("1", 5, 1))
 
 
-def test_scores_are_those_of_the_summary(finished: Path) -> None:
+def test_scores_are_those_of_the_summary(finished):
     run = Run.open(finished)
     scores = run.scores(NOWHERE)
     row = run.directory.read_summary()["scores"]["fid"]
@@ -64,7 +64,7 @@ def test_scores_are_those_of_the_summary(finished: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_running_mean_is_what_is_scored_and_sampled(finished: Path, tmp_path: Path) -> None:
+def test_a_running_mean_is_what_is_scored_and_sampled(finished, tmp_path):
     """Training is the same with and without it; scores and images are not."""
     plain = Run.open(finished)
     config = msgspec.structs.replace(plain.config, train=TrainConfig(ema=0.9))
@@ -80,15 +80,13 @@ def test_a_running_mean_is_what_is_scored_and_sampled(finished: Path, tmp_path: 
     assert fids != sorted(score.fid for score in plain.scores(NOWHERE).values())
 
 
-def test_scores_of_more_samples(finished: Path) -> None:
+def test_scores_of_more_samples(finished):
     scores = Run.open(finished).scores(NOWHERE, samples=80)
     assert {score.samples for score in scores.values()} == {80}
 
 
 @pytest.mark.parametrize(("asked", "final", "samples"), [(30, 0, 30), (None, 40, 40), (30, 40, 30)])
-def test_quality_on_as_many_images_as_asked_for(
-    copy: Path, asked: int | None, final: int, samples: int
-) -> None:
+def test_quality_on_as_many_images_as_asked_for(copy, asked, final, samples):
     run_toml = copy / "run.toml"
     text = run_toml.read_text()
     assert "final_samples = 0" in text
@@ -100,9 +98,7 @@ def test_quality_on_as_many_images_as_asked_for(
     assert summary["nodes"] == ["0", "1"]
 
 
-def test_quality_on_ten_thousand_images_unless_told_otherwise(
-    finished: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_quality_on_ten_thousand_images_unless_told_otherwise(finished, monkeypatch):
     assert saved.QUALITY_SAMPLES == 10_000
     monkeypatch.setattr(saved, "QUALITY_SAMPLES", 25)
     measured, _ = Run.open(finished).quality(NOWHERE)
@@ -110,7 +106,7 @@ def test_quality_on_ten_thousand_images_unless_told_otherwise(
 
 
 @pytest.mark.slow
-def test_pictures(copy: Path) -> None:
+def test_pictures(copy):
     drawn = Run.open(copy).draw_pictures()
     assert [path.name for path in drawn] == ["samples.png", "scores.png", "overlay.png"]
     assert all(path.read_bytes().startswith(b"\x89PNG") for path in drawn)
@@ -118,18 +114,18 @@ def test_pictures(copy: Path) -> None:
 
 
 @pytest.mark.slow
-def test_pictures_of_a_run_without_networks(copy: Path) -> None:
+def test_pictures_of_a_run_without_networks(copy):
     shutil.rmtree(copy / "nodes")
     assert "samples.png" not in {path.name for path in Run.open(copy).draw_pictures()}
 
 
-def test_pictures_that_have_no_place(copy: Path) -> None:
+def test_pictures_that_have_no_place(copy):
     (copy / "pictures").write_text("a file")
     with pytest.raises(RecordError, match="cannot create the folder"):
         Run.open(copy).draw_pictures()
 
 
-def test_an_unknown_node_comes_with_the_nearest(finished: Path, copy: Path) -> None:
+def test_an_unknown_node_comes_with_the_nearest(finished, copy):
     assert "a node of the run (`0`, `1`), got `7`" in complaint(RecordError, Run.open(copy), "7")
     overlay = copy / "overlay.json"
     overlay.write_text(overlay.read_text().replace('"1"', '"attic"'))
@@ -137,7 +133,7 @@ def test_an_unknown_node_comes_with_the_nearest(finished: Path, copy: Path) -> N
     assert "did you mean `attic`?" in text
 
 
-def test_a_node_that_saved_nothing(copy: Path) -> None:
+def test_a_node_that_saved_nothing(copy):
     (copy / "nodes/1/checkpoint.safetensors").unlink()
     run = Run.open(copy)
     assert run.saved_nodes == ["0"]
@@ -145,14 +141,14 @@ def test_a_node_that_saved_nothing(copy: Path) -> None:
     assert run.scores(NOWHERE).keys() == {"0"}
 
 
-def test_nothing_saved_at_all(copy: Path) -> None:
+def test_nothing_saved_at_all(copy):
     shutil.rmtree(copy / "nodes")
     with pytest.raises(RecordError, match="no saved networks"):
         Run.open(copy).scores(NOWHERE)
 
 
 @pytest.mark.parametrize("made", [False, True])
-def test_what_is_no_run(tmp_path: Path, made: bool) -> None:
+def test_what_is_no_run(tmp_path, made):
     place = tmp_path / "nothing"
     if made:
         place.mkdir()
@@ -168,7 +164,7 @@ def test_what_is_no_run(tmp_path: Path, made: bool) -> None:
         ("itertions = 5", "did you mean `iterations`?"),
     ],
 )
-def test_a_run_toml_that_is_not_ours(copy: Path, content: str, told: str) -> None:
+def test_a_run_toml_that_is_not_ours(copy, content, told):
     (copy / "run.toml").write_text(content)
     with pytest.raises(ConfigError) as caught:
         Run.open(copy)

@@ -40,7 +40,7 @@ from tests.plan.experiments import NOWHERE, unchecked
 from tests.sites import write_shaded
 
 
-def test_a_summary_says_where_the_time_went(finished: Path) -> None:
+def test_a_summary_says_where_the_time_went(finished):
     speed = Run.open(finished).directory.read_summary()["speed"]
     parts = [speed[part] for part in ("train_s", "exchange_s", "score_s", "log_s")]
     assert all(part > 0 for part in parts)
@@ -48,7 +48,7 @@ def test_a_summary_says_where_the_time_went(finished: Path) -> None:
     assert speed["node_iterations_per_s"] == pytest.approx(2 * 40 / sum(parts[:2]))
 
 
-def test_a_folder_of_images_is_trained_on_and_scored_by_random_features(tmp_path: Path) -> None:
+def test_a_folder_of_images_is_trained_on_and_scored_by_random_features(tmp_path):
     """Its path is in the configuration, and not in the run's name."""
     pictures = tmp_path / "my pictures"
     pictures.mkdir()
@@ -76,9 +76,7 @@ def test_a_folder_of_images_is_trained_on_and_scored_by_random_features(tmp_path
     assert opened.scores(tmp_path).keys() == {"0", "1"}
 
 
-def test_a_run_that_nobody_named_is_named_without_the_path_of_its_images(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_run_that_nobody_named_is_named_without_the_path_of_its_images(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     experiment = prepare(RunConfig(nodes=2, device="cpu"), NOWHERE)
     dataset = replace(experiment.dataset, name="folder")
@@ -87,7 +85,7 @@ def test_a_run_that_nobody_named_is_named_without_the_path_of_its_images(
     assert begin(moved, None, moved.overlay).path.name == "gossip-folder-n2-s0"
 
 
-def test_traffic_of_md_gan_is_batches_feedback_and_moves(finished: Path) -> None:
+def test_traffic_of_md_gan_is_batches_feedback_and_moves(finished):
     """Batches and feedback are no networks, which the other algorithms' shells count."""
     experiment = prepare(RunConfig(algorithm="md-gan", nodes=2, device="cpu"), NOWHERE)
     outcome = Outcome(
@@ -117,7 +115,7 @@ def test_traffic_of_md_gan_is_batches_feedback_and_moves(finished: Path) -> None
     }
 
 
-def test_versions_and_commit() -> None:
+def test_versions_and_commit():
     assert all(versions().values())
     found = commit()
     assert found is None or (len(found) == 40 and set(found) <= set("0123456789abcdef"))

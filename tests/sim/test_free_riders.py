@@ -1,6 +1,5 @@
 """Members that only pretend to train, in lockstep."""
 
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +17,6 @@ from p2pgan.sim.output import Finished
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
 
 SETTINGS: dict[str, Any] = {"nodes": 2, "iterations": 3, "exchange_every": 3, "device": "cpu"}
 RIDER = AttackConfig(kind="free-rider", members=("1",))
@@ -28,16 +26,14 @@ def generator(finished: Finished) -> torch.Tensor:
     return load(finished.directory.checkpoint("0"), model("mlp-digits")).vectors["G"]
 
 
-def test_half_of_what_one_has_learnt_is_left_where_the_other_learns_nothing(
-    simulated: Simulate,
-) -> None:
+def test_half_of_what_one_has_learnt_is_left_where_the_other_learns_nothing(simulated):
     alone = generator(simulated("alone", algorithm="standalone", **SETTINGS))
     start = prepare(RunConfig(**SETTINGS), Path()).initial_rows(1)["G"][0]
     finished = simulated("fl", algorithm="fl-gan", attack=RIDER, **SETTINGS)
     torch.testing.assert_close(generator(finished), (start + alone) / 2, rtol=1e-4, atol=1e-6)
 
 
-def test_the_log_says_who_and_knows_no_losses(simulated: Simulate) -> None:
+def test_the_log_says_who_and_knows_no_losses(simulated):
     records = list(read(simulated(attack=RIDER, **SETTINGS).directory.events))
     losses = {r.node: r.body.loss_g for r in records if isinstance(r.body, RoundFinished)}
     assert losses["0"] is not None

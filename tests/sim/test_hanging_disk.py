@@ -1,7 +1,6 @@
 """A training beside a disk that hangs."""
 
 import threading
-from collections.abc import Callable
 
 import pytest
 
@@ -10,14 +9,11 @@ from p2pgan.record.reader import read
 from p2pgan.record.schema import RecordsDropped, RoundFinished, VectorSent
 from p2pgan.record.writer import LogFile
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.output import Finished
 
 pytestmark = pytest.mark.slow
 
 
-def test_training_goes_on_while_the_disk_hangs(
-    simulated: Callable[..., Finished], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_training_goes_on_while_the_disk_hangs(simulated, monkeypatch):
     """It works again after the last round, without which no round would have come to its end."""
     works = threading.Event()
     append = LogFile.append

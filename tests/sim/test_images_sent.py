@@ -1,7 +1,5 @@
 """Generated images in a run: who learns from them and when, and what they cost."""
 
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -28,7 +26,6 @@ from tests.node.seats import seat_of
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
 
 PAIR = model("mlp-digits")
 SAMPLES: dict[str, Any] = {
@@ -42,7 +39,7 @@ def generator(finished: Finished) -> torch.Tensor:
     return load(finished.directory.checkpoint("0"), PAIR).vectors["G"]
 
 
-def test_images_are_sent_once_nodes_have_trained_alone(simulated: Simulate) -> None:
+def test_images_are_sent_once_nodes_have_trained_alone(simulated):
     """Of 4 rounds the first passes in silence; a formula knows the rest to the byte."""
     finished = simulated(**SAMPLES)
     bodies = [record.body for record in read(finished.directory.events)]
@@ -57,7 +54,7 @@ def test_images_are_sent_once_nodes_have_trained_alone(simulated: Simulate) -> N
     assert (tally.messages, tally.payload_bytes) == (predicted.messages, predicted.payload_bytes)
 
 
-def test_until_then_nodes_train_as_if_alone_and_then_not(simulated: Simulate) -> None:
+def test_until_then_nodes_train_as_if_alone_and_then_not(simulated):
     """What comes after the last round changes nothing any more."""
     single = simulated("alone", algorithm="standalone")
     late = simulated("late", **SAMPLES | {"replay": ReplayConfig(alone=0.99)})
@@ -67,7 +64,7 @@ def test_until_then_nodes_train_as_if_alone_and_then_not(simulated: Simulate) ->
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "gossip-swap", "fl-gan"])
-def test_replay_begins_after_the_first_exchange(simulated: Simulate, algorithm: str) -> None:
+def test_replay_begins_after_the_first_exchange(simulated, algorithm):
     def ends(iterations: int, share: float) -> torch.Tensor:
         settings = {"algorithm": algorithm, "iterations": iterations, "exchange_every": 5}
         replay = ReplayConfig(share=share)
@@ -78,7 +75,7 @@ def test_replay_begins_after_the_first_exchange(simulated: Simulate, algorithm: 
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-samples"])
-def test_daemons_do_what_simulated_nodes_do(algorithm: str, tmp_path: Path) -> None:
+def test_daemons_do_what_simulated_nodes_do(algorithm, tmp_path):
     """To the bit, also where the nodes of a simulation are trained by several processes."""
     replay = ReplayConfig(images=10, alone=0.5, share=0.5)
     config = RunConfig(

@@ -4,7 +4,6 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
 
 import pytest
 
@@ -13,25 +12,23 @@ from p2pgan.system.signals import Interrupt, terminable
 
 
 @pytest.fixture(autouse=True)
-def default_handler() -> Iterator[None]:
+def default_handler():
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     signal.signal(signal.SIGINT, before)
 
 
 @pytest.fixture
-def told() -> list[str]:
+def told():
     return []
 
 
 @pytest.fixture
-def interrupt(told: list[str]) -> Interrupt:
+def interrupt(told):
     return Interrupt(lambda: told.append("noted"))
 
 
-def test_the_first_is_noted_and_raised_at_the_next_check(
-    interrupt: Interrupt, told: list[str]
-) -> None:
+def test_the_first_is_noted_and_raised_at_the_next_check(interrupt, told):
     with interrupt:
         interrupt.check()
         signal.raise_signal(signal.SIGINT)
@@ -41,16 +38,14 @@ def test_the_first_is_noted_and_raised_at_the_next_check(
 
 
 @pytest.mark.parametrize("count", [0, 1])
-def test_a_signal_that_came_too_late_for_a_check_is_known_afterwards(
-    interrupt: Interrupt, count: int
-) -> None:
+def test_a_signal_that_came_too_late_for_a_check_is_known_afterwards(interrupt, count):
     with interrupt:
         for _ in range(count):
             signal.raise_signal(signal.SIGINT)
     assert interrupt.is_noted == (count == 1)
 
 
-def test_the_second_is_raised_at_once(interrupt: Interrupt, told: list[str]) -> None:
+def test_the_second_is_raised_at_once(interrupt, told):
     with interrupt:
         signal.raise_signal(signal.SIGINT)
         with pytest.raises(KeyboardInterrupt):
@@ -59,14 +54,14 @@ def test_the_second_is_raised_at_once(interrupt: Interrupt, told: list[str]) -> 
 
 
 @pytest.mark.parametrize("count", [0, 1])
-def test_afterwards_everything_is_as_before(interrupt: Interrupt, count: int) -> None:
+def test_afterwards_everything_is_as_before(interrupt, count):
     with interrupt:
         for _ in range(count):
             signal.raise_signal(signal.SIGINT)
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
 
-def test_a_process_that_ignores_interrupts_goes_on_ignoring_them(interrupt: Interrupt) -> None:
+def test_a_process_that_ignores_interrupts_goes_on_ignoring_them(interrupt):
     """Shells start background jobs so."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     with interrupt:
@@ -75,7 +70,7 @@ def test_a_process_that_ignores_interrupts_goes_on_ignoring_them(interrupt: Inte
     assert signal.getsignal(signal.SIGINT) is signal.SIG_IGN
 
 
-def test_another_thread_may_enter_it(interrupt: Interrupt) -> None:
+def test_another_thread_may_enter_it(interrupt):
     entered = []
 
     def enter() -> None:
@@ -89,7 +84,7 @@ def test_another_thread_may_enter_it(interrupt: Interrupt) -> None:
 
 
 @pytest.fixture
-def sigterm() -> Iterator[None]:
+def sigterm():
     """Whatever a test leaves behind is put back."""
     before = signal.getsignal(signal.SIGTERM)
     yield
@@ -97,7 +92,7 @@ def sigterm() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("sigterm")
-def test_sigterm_is_an_error_of_ours_and_only_once() -> None:
+def test_sigterm_is_an_error_of_ours_and_only_once():
     """`torchrun` sends it again if it is itself ended; the line must still be told."""
     with pytest.raises(RankLostError, match=r"SIGTERM.* at rank 3"), terminable(3):
         signal.raise_signal(signal.SIGTERM)
@@ -105,7 +100,7 @@ def test_sigterm_is_an_error_of_ours_and_only_once() -> None:
 
 
 @pytest.mark.usefixtures("sigterm")
-def test_a_process_that_has_lost_another_is_not_ended_before_it_says_so() -> None:
+def test_a_process_that_has_lost_another_is_not_ended_before_it_says_so():
     lost = RankLostError(expected="all", got="one", at="rank 0")
     with pytest.raises(RankLostError, match="got one"), terminable(0):
         raise lost
@@ -114,7 +109,7 @@ def test_a_process_that_has_lost_another_is_not_ended_before_it_says_so() -> Non
 
 @pytest.mark.usefixtures("sigterm")
 @pytest.mark.parametrize("error", [None, KeyboardInterrupt()])
-def test_after_anything_else_sigterm_is_as_before(error: BaseException | None) -> None:
+def test_after_anything_else_sigterm_is_as_before(error):
     def work() -> None:
         with terminable(0):
             if error:
@@ -129,7 +124,7 @@ def test_after_anything_else_sigterm_is_as_before(error: BaseException | None) -
     assert signal.getsignal(signal.SIGTERM) is before
 
 
-def test_in_another_thread_sigterm_stays_as_it_is() -> None:
+def test_in_another_thread_sigterm_stays_as_it_is():
     before, entered = signal.getsignal(signal.SIGTERM), []
 
     def enter() -> None:

@@ -1,6 +1,5 @@
 """What the log says about mixing (`inspect.vectors.mixing`) is what the simulator has mixed."""
 
-from collections.abc import Callable
 from functools import reduce
 from typing import Any
 
@@ -14,14 +13,12 @@ from p2pgan.config.robust import RobustConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.mixing.averaging import Rows
 from p2pgan.sim.lockstep.exchange import NodewiseExchange
-from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel.ranks import RankNodes
 from p2pgan.types import NETS
 from p2pgan.views.vectors.mixing import TRAINING, mixing_of
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
 
 NODES = 6
 ROUNDS = 7
@@ -40,7 +37,7 @@ def dense(rows: Rows) -> np.ndarray:
 
 
 @pytest.fixture
-def used(monkeypatch: pytest.MonkeyPatch) -> list[np.ndarray]:
+def used(monkeypatch):
     """Matrices that the simulator mixes with: in every round that of G, and then that of D."""
     found: list[np.ndarray] = []
     mix = RankNodes.mix
@@ -68,9 +65,7 @@ def used(monkeypatch: pytest.MonkeyPatch) -> list[np.ndarray]:
     ],
     ids=str,
 )
-def test_the_matrix_of_the_log_is_the_one_that_was_used(
-    simulated: Simulate, used: list[np.ndarray], algorithm: str, settings: dict[str, Any]
-) -> None:
+def test_the_matrix_of_the_log_is_the_one_that_was_used(simulated, used, algorithm, settings):
     """Of all rounds, and of some."""
     finished = simulated(algorithm=algorithm, **COMMON | settings)
     assert len(used) == (0 if algorithm == "standalone" else 2 * ROUNDS)
@@ -82,9 +77,7 @@ def test_the_matrix_of_the_log_is_the_one_that_was_used(
             np.testing.assert_allclose(seen[net].w_NN, product, rtol=0, atol=1e-12)
 
 
-def test_weights_that_depend_on_the_networks_are_those_of_the_log(
-    simulated: Simulate, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_weights_that_depend_on_the_networks_are_those_of_the_log(simulated, monkeypatch):
     """Each network has its own where they are exchanged apart."""
     found: list[np.ndarray] = []
     mix = NodewiseExchange.mix

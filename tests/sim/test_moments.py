@@ -5,7 +5,7 @@ exchange averages weights, and moments if they travel, or clears the optimiser's
 """
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -24,14 +24,11 @@ from p2pgan.mixing.peer_selection import Tours
 from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
 from p2pgan.types import NETS, Net
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
-RoomOf = Callable[[int], Any]
 
 PAIR = model("mlp-digits")
 NODES, ROUNDS, EVERY = 4, 3, 4
@@ -165,13 +162,8 @@ ENGINE_CASES = [
 
 @pytest.mark.parametrize(("algorithm", "moments", "engine"), ENGINE_CASES)
 def test_the_engine_is_one_node_after_the_other(
-    simulated: Simulate,
-    room: RoomOf,
-    monkeypatch: pytest.MonkeyPatch,
-    algorithm: str,
-    moments: Any,
-    engine: str,
-) -> None:
+    simulated, room, monkeypatch, algorithm, moments, engine
+):
     settings = settings_of(algorithm, moments)
     if engine == "blocks":
         finished = simulated(engine=EngineConfig(block_nodes=3), **settings)
@@ -188,7 +180,7 @@ def test_the_engine_is_one_node_after_the_other(
             assert distance(saved[net], node.vector(net)) < TOLERANCE
 
 
-def test_a_discriminator_that_stays_keeps_its_moments(simulated: Simulate) -> None:
+def test_a_discriminator_that_stays_keeps_its_moments(simulated):
     """They start again where it goes, and not after every round."""
     ends = []
     for moments in ("stay", "reset"):
@@ -199,15 +191,13 @@ def test_a_discriminator_that_stays_keeps_its_moments(simulated: Simulate) -> No
 
 
 @pytest.mark.parametrize("one", ["stay", "reset"])
-def test_the_three_ways_differ_by_far_more_than_the_tolerance(one: Any) -> None:
+def test_the_three_ways_differ_by_far_more_than_the_tolerance(one):
     for mine, other in zip(by_hand("gossip", one), by_hand("gossip", "travel"), strict=True):
         assert distance(mine.vector("G"), other.vector("G")) > 50 * TOLERANCE
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "fl-gan"])
-def test_moments_that_travel_are_three_times_the_traffic(
-    simulated: Simulate, algorithm: str
-) -> None:
+def test_moments_that_travel_are_three_times_the_traffic(simulated, algorithm):
     def traffic(moments: Any) -> dict[str, Any]:
         exchange = ExchangeConfig(moments=moments, fixed_points=False)
         finished = simulated(moments, algorithm=algorithm, exchange=exchange)
@@ -221,7 +211,7 @@ def test_moments_that_travel_are_three_times_the_traffic(
     assert travel["bytes_per_node"] == 3 * stay["bytes_per_node"]
 
 
-def test_ranks_exchange_moments_too(room: RoomOf, simulated: Simulate) -> None:
+def test_ranks_exchange_moments_too(room, simulated):
     """A coordinator's mean is one vector of each network from rank to rank and round."""
     sent = {}
     for moments in ("stay", "travel"):
@@ -240,9 +230,7 @@ def test_ranks_exchange_moments_too(room: RoomOf, simulated: Simulate) -> None:
 
 @pytest.mark.parametrize("algorithm", ["standalone", "centralised"])
 @pytest.mark.parametrize("moments", ["reset", "travel"])
-def test_where_nothing_is_exchanged_moments_stay(
-    simulated: Simulate, algorithm: str, moments: Any
-) -> None:
+def test_where_nothing_is_exchanged_moments_stay(simulated, algorithm, moments):
     def saved(name: str, **settings: Any) -> Any:
         finished = simulated(name, algorithm=algorithm, **settings)
         return load(finished.directory.checkpoint("0"), PAIR).vectors
@@ -251,7 +239,7 @@ def test_where_nothing_is_exchanged_moments_stay(
     assert all(torch.equal(plain[net], other[net]) for net in NETS)
 
 
-def test_ranks_collect_running_means_too(simulated: Simulate, room: RoomOf) -> None:
+def test_ranks_collect_running_means_too(simulated, room):
     """One process or two, what is saved and scored is the same up to rounding."""
     settings: dict[str, Any] = {
         "algorithm": "fl-gan",
@@ -271,7 +259,7 @@ def test_ranks_collect_running_means_too(simulated: Simulate, room: RoomOf) -> N
     )
 
 
-def test_scores_and_consensus_look_at_weights_alone(simulated: Simulate) -> None:
+def test_scores_and_consensus_look_at_weights_alone(simulated):
     """After one round of the mean of all, weights agree; what is scored is a network."""
     travel = ExchangeConfig(moments="travel")
     finished = simulated(algorithm="fl-gan", exchange=travel, iterations=10)

@@ -1,6 +1,5 @@
 """MD-GAN with hostile workers: what they say and send on is the same in lockstep and as daemons."""
 
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -18,13 +17,11 @@ from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Feedback
-from p2pgan.sim.output import Finished
 from p2pgan.types import COORDINATOR
 from tests.node.seats import SEALED, seat_of
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
 
 NODES, ROUNDS, EVERY = 5, 3, 2
 SETTINGS: dict[str, Any] = {
@@ -64,9 +61,7 @@ def by_daemons(path: Path, **settings: Any) -> torch.Tensor:
 
 @pytest.mark.parametrize("rule", ["mean", "median", "krum:1"])
 @pytest.mark.parametrize("moments", ["travel", "reset"])
-def test_daemons_do_what_lockstep_does(
-    split: Simulate, tmp_path: Path, rule: str, moments: Any
-) -> None:
+def test_daemons_do_what_lockstep_does(split, tmp_path, rule, moments):
     """Noise, so that every draw has to be the same; one batch, so that all judge the same."""
     settings = {
         "attack": AttackConfig(kind="noise", members=("1",), strength=0.5),
@@ -80,7 +75,7 @@ def test_daemons_do_what_lockstep_does(
 
 
 @pytest.mark.parametrize("nets", ["G", "D"])
-def test_feedback_and_discriminators_are_poisoned_apart(split: Simulate, nets: Any) -> None:
+def test_feedback_and_discriminators_are_poisoned_apart(split, nets):
     """Without moves no node gets a hostile worker's discriminator."""
     attack = AttackConfig(kind="sign-flip", members=("1",), nets=nets)
     ends = {}

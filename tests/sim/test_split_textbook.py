@@ -187,7 +187,7 @@ def check_textbook(split: Simulate, **settings: Any) -> Textbook:
 
 @pytest.mark.parametrize("steps", [1, 2])
 @pytest.mark.parametrize("k", [1, 2, 3])
-def test_a_run_is_that_of_the_textbook(split: Simulate, k: int, steps: int) -> None:
+def test_a_run_is_that_of_the_textbook(split, k, steps):
     settings = {"md": Split(batches=k, moves=False), "train": Train(discriminator_steps=steps)}
     check_textbook(split, **settings)
 
@@ -195,16 +195,16 @@ def test_a_run_is_that_of_the_textbook(split: Simulate, k: int, steps: int) -> N
 @pytest.mark.always
 @pytest.mark.parametrize("moments", ["travel", "reset"])
 @pytest.mark.parametrize("workers", [3, 5])
-def test_moves_are_those_of_the_textbook(split: Simulate, workers: int, moments: Any) -> None:
+def test_moves_are_those_of_the_textbook(split, workers, moments):
     """Every node changes places, or idle workers get their turn; with their moments or without."""
     md = Split(discriminators=3, batches=2, moments=moments)
     check_textbook(split, nodes=workers, md=md)
 
 
-def test_one_discriminator_on_all_the_data_is_a_plain_gan(split: Simulate) -> None:
+def test_one_discriminator_on_all_the_data_is_a_plain_gan(split):
     """But for the images: the generator's step is on those that the discriminator has just seen."""
     check_textbook(split, nodes=1)
 
 
-def test_equal_discriminators_at_the_start(split: Simulate) -> None:
+def test_equal_discriminators_at_the_start(split):
     check_textbook(split, md=Split(batches=3, initial="same"))

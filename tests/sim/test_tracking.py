@@ -1,7 +1,6 @@
 """Gradient tracking and the proximal pull, against nodes that are trained one by one."""
 
 import sys
-from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -24,7 +23,6 @@ from p2pgan.types import NETS
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
 
 PAIR = model("mlp-digits")
 NODES, ROUNDS, EVERY = 4, 3, 4
@@ -81,14 +79,7 @@ def saved(finished: Finished, node: int) -> dict[str, Tensor]:
     [("gossip", 0.0), ("gossip-ind", 0.0), ("ad-psgd", 0.0), ("fl-gan", 0.0), ("gossip", 0.2)],
 )
 @pytest.mark.parametrize("engine", ["blocks", "pool", "ranks"])
-def test_it_is_one_node_after_the_other(
-    simulated: Simulate,
-    room: Callable[[int], Any],
-    monkeypatch: pytest.MonkeyPatch,
-    algorithm: str,
-    proximal: float,
-    engine: str,
-) -> None:
+def test_it_is_one_node_after_the_other(simulated, room, monkeypatch, algorithm, proximal, engine):
     train = TrainConfig(tracking=not proximal, proximal=proximal)
     settings = {**SETTINGS, "algorithm": algorithm, "train": train}
     if engine == "blocks":
@@ -106,7 +97,7 @@ def test_it_is_one_node_after_the_other(
             assert away < TOLERANCE
 
 
-def test_it_makes_a_difference_and_costs_the_networks_once_more(simulated: Simulate) -> None:
+def test_it_makes_a_difference_and_costs_the_networks_once_more(simulated):
     exchange = ExchangeConfig(fixed_points=False)
     settings = {**SETTINGS, "exchange": exchange}
     plain = simulated("plain", **settings)
@@ -116,7 +107,7 @@ def test_it_makes_a_difference_and_costs_the_networks_once_more(simulated: Simul
     assert tracked.summary["traffic"]["bytes_total"] == 2 * plain.summary["traffic"]["bytes_total"]
 
 
-def test_where_nothing_is_exchanged_there_is_nothing_to_track(simulated: Simulate) -> None:
+def test_where_nothing_is_exchanged_there_is_nothing_to_track(simulated):
     settings = {**SETTINGS, "algorithm": "standalone"}
     plain = simulated("plain", **settings)
     other = simulated("other", **settings, train=TrainConfig(tracking=True, proximal=0.5))

@@ -8,7 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -75,7 +75,7 @@ def starts() -> Iterator[tuple[str, list[str]]]:
 
 
 @pytest.fixture
-def shims(tmp_path: Path) -> Callable[[str], dict[str, str]]:
+def shims(tmp_path):
     """An environment in which `p2pgan` is this script."""
 
     def make(script: str) -> dict[str, str]:
@@ -93,13 +93,7 @@ def shims(tmp_path: Path) -> Callable[[str], dict[str, str]]:
 @pytest.mark.sampled
 @pytest.mark.parametrize("is_again", [False, True])
 @pytest.mark.parametrize(("where", "words"), list(starts()), ids=[where for where, _ in starts()])
-def test_a_start_is_a_command_line(
-    tmp_path: Path,
-    shims: Callable[[str], dict[str, str]],
-    where: str,
-    words: list[str],
-    is_again: bool,
-) -> None:
+def test_a_start_is_a_command_line(tmp_path, shims, where, words, is_again):
     """As the shell makes it, the first time and the next."""
     node, _, *options = words
     if is_again:
@@ -168,9 +162,7 @@ def test_a_stop_reaches_the_node_and_waits_for_it(tmp_path, shims):
 
 
 @pytest.mark.parametrize("has_key", [False, True])
-def test_a_node_without_a_key_makes_one(
-    tmp_path: Path, shims: Callable[[str], dict[str, str]], has_key: bool
-) -> None:
+def test_a_node_without_a_key_makes_one(tmp_path, shims, has_key):
     keys = tmp_path / "keys"
     keys.mkdir()
     if has_key:
@@ -196,12 +188,12 @@ HINTED = re.compile(r"^#   \$ (.*p2pgan node .*)$", re.MULTILINE)
     "line",
     [line for path in sorted(DEPLOY.iterdir()) for line in HINTED.findall(path.read_text())],
 )
-def test_what_the_headers_tell_people_to_type_is_understood(line: str) -> None:
+def test_what_the_headers_tell_people_to_type_is_understood(line):
     words = shlex.split(line.replace("/opt/p2pgan/bin/", ""))
     parse(tuple(words[len(words) - words[::-1].index("p2pgan") :]) if "node" in words else ())
 
 
-def test_every_file_says_what_is_tested_and_what_is_not() -> None:
+def test_every_file_says_what_is_tested_and_what_is_not():
     paths = [path for path in DEPLOY.iterdir() if path.suffix != ".json"]
     assert len(paths) == 6
     for path in paths:
@@ -215,7 +207,7 @@ def test_every_file_says_what_is_tested_and_what_is_not() -> None:
 
 @pytest.mark.slow
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze here")
-def test_systemd_understands_the_unit(tmp_path: Path) -> None:
+def test_systemd_understands_the_unit(tmp_path):
     """Its programs lie elsewhere than on the machine that it is for."""
     text = (DEPLOY / "p2pgan@.service").read_text().replace("/opt/p2pgan/bin/", f"{DEPLOY}/")
     path = tmp_path / "p2pgan@.service"
@@ -231,7 +223,7 @@ def test_systemd_understands_the_unit(tmp_path: Path) -> None:
     assert "p2pgan" in done.stderr, "it would see a mistake"
 
 
-def test_the_unit_waits_long_enough_and_starts_again() -> None:
+def test_the_unit_waits_long_enough_and_starts_again():
     service = unit()["Service"]
     assert (service["Type"], service["Restart"]) == ("notify", "on-abnormal")
     assert "--data" in service["ExecStart"].split()
@@ -242,7 +234,7 @@ def test_the_unit_waits_long_enough_and_starts_again() -> None:
     assert "MemoryMax" not in service, "no one limit suits all models and images"
 
 
-def test_the_unit_s_variables_are_settings() -> None:
+def test_the_unit_s_variables_are_settings():
     lines = (DEPLOY / "p2pgan@.service").read_text().splitlines()
     pairs = [line.split("=", 1)[1] for line in lines if line.startswith("Environment=")]
     variables = dict(pair.split("=", 1) for pair in pairs)
@@ -274,7 +266,7 @@ def check_ports(words: list[str]) -> None:
     assert http_place(option(words, "--http")) == ("0.0.0.0", HEALTH)
 
 
-def test_compose_and_its_overlay_agree() -> None:
+def test_compose_and_its_overlay_agree():
     services = compose()["services"]
     names = {service["command"][0]: name for name, service in services.items()}
     check_overlay(overlay_files.read(DEPLOY / "overlay.json"), names)
@@ -291,7 +283,7 @@ def test_compose_and_its_overlay_agree() -> None:
     assert set(compose()["volumes"]) == {*services, "keys"}
 
 
-def test_the_image_has_what_it_needs_and_asks_what_a_node_answers() -> None:
+def test_the_image_has_what_it_needs_and_asks_what_a_node_answers():
     text = (DEPLOY / "Dockerfile").read_text()
     copied = [line.split()[1:-1] for line in text.splitlines() if line.startswith("COPY ")]
     assert all((ROOT / path).exists() for paths in copied for path in paths)
@@ -303,7 +295,7 @@ def test_the_image_has_what_it_needs_and_asks_what_a_node_answers() -> None:
 
 
 @pytest.mark.slow
-def test_the_cluster_s_names_ports_and_probes_agree(tmp_path: Path) -> None:
+def test_the_cluster_s_names_ports_and_probes_agree(tmp_path):
     found = cluster()
     spec, service = found["StatefulSet"]["spec"], found["Service"]
     tables = found["ConfigMap"]["data"]
@@ -325,7 +317,7 @@ def test_the_cluster_s_names_ports_and_probes_agree(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_the_cluster_s_settings_and_places_are_real(tmp_path: Path) -> None:
+def test_the_cluster_s_settings_and_places_are_real(tmp_path):
     path = tmp_path / "run.toml"
     path.write_text(cluster()["ConfigMap"]["data"]["run.toml"])
     assert Sources({}, file=path).config().algorithm == "gossip"
@@ -345,7 +337,7 @@ def test_the_cluster_s_settings_and_places_are_real(tmp_path: Path) -> None:
     assert pod["enableServiceLinks"] is False, "its variables would be taken for settings"
 
 
-def test_the_cluster_s_keys_lie_where_a_node_looks_for_them(tmp_path: Path) -> None:
+def test_the_cluster_s_keys_lie_where_a_node_looks_for_them(tmp_path):
     """As `kubectl create secret` names them: by their files, whatever folder these are in."""
     spec = cluster()["StatefulSet"]["spec"]
     (volume,) = [v for v in spec["template"]["spec"]["volumes"] if v["name"] == "keys"]
@@ -364,15 +356,13 @@ def test_the_cluster_s_keys_lie_where_a_node_looks_for_them(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("name", ["slurm.sh", STARTS])
-def test_the_shell_understands_the_scripts(name: str) -> None:
+def test_the_shell_understands_the_scripts(name):
     subprocess.run(["bash", "-n", str(DEPLOY / name)], check=True)
     assert os.access(DEPLOY / name, os.X_OK)
 
 
 @pytest.mark.slow
-def test_two_tasks_find_each_other_through_the_shared_folder(
-    tmp_path: Path, shims: Callable[[str], dict[str, str]]
-) -> None:
+def test_two_tasks_find_each_other_through_the_shared_folder(tmp_path, shims):
     """Each is asked to start its node where the overlay says that it is; ids begin anywhere."""
     shared = tmp_path / "shared"
     python = shlex.quote(sys.executable)
@@ -411,7 +401,7 @@ def test_two_tasks_find_each_other_through_the_shared_folder(
     overlay_files.read(shared / "overlay.json")
 
 
-def test_an_array_with_gaps_is_refused(tmp_path: Path) -> None:
+def test_an_array_with_gaps_is_refused(tmp_path):
     done = subprocess.run(
         ["bash", str(DEPLOY / "slurm.sh")],
         env={
@@ -431,7 +421,7 @@ def test_an_array_with_gaps_is_refused(tmp_path: Path) -> None:
     assert not (tmp_path / "shared").exists()
 
 
-def test_slurm_s_signal_reaches_the_node() -> None:
+def test_slurm_s_signal_reaches_the_node():
     """Without `B:` it goes to the steps of a job alone; the shell's place has to be the node's."""
     text = (DEPLOY / "slurm.sh").read_text()
     assert "\n#SBATCH --signal=B:TERM@" in text

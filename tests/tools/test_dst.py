@@ -15,12 +15,12 @@ def check_fails(seed: int, nodes: int, *, watched: bool, statistics: bool) -> Tr
     raise error
 
 
-def test_a_seed_that_passes_has_a_result(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_seed_that_passes_has_a_result(monkeypatch):
     monkeypatch.setattr(dst, "trial", lambda seed, nodes, watched, statistics: RESULT)
     assert dst.attempt(5, 4) == dst.Outcome(5, RESULT, "")
 
 
-def test_a_check_that_fails_tells_its_story(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_check_that_fails_tells_its_story(monkeypatch):
     monkeypatch.setattr(dst, "trial", check_fails)
     outcome = dst.attempt(5, 4)
     assert (outcome.seed, outcome.result) == (5, None)
@@ -29,9 +29,7 @@ def test_a_check_that_fails_tells_its_story(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.mark.parametrize("error", [KeyError("a"), AssertionError("time went back"), OSError(28)])
-def test_any_other_error_names_its_seed_and_ends_nothing(
-    monkeypatch: pytest.MonkeyPatch, error: Exception
-) -> None:
+def test_any_other_error_names_its_seed_and_ends_nothing(monkeypatch, error):
     def fails(seed: int, nodes: int, *, watched: bool, statistics: bool) -> TrialResult:
         raise error
 

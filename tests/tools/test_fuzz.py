@@ -2,13 +2,12 @@
 
 import random
 from itertools import islice
-from pathlib import Path
 
 import pytest
 
 from tools.fuzz import corpus, driver
 from tools.fuzz.driver import drive
-from tools.fuzz.mutation import JSON, MSGPACK, Form, Mutator
+from tools.fuzz.mutation import JSON, MSGPACK, Mutator
 from tools.fuzz.targets import TARGETS, Target
 
 pytestmark = pytest.mark.slow
@@ -17,7 +16,7 @@ RUNS = 150
 
 
 @pytest.mark.parametrize("name", TARGETS)
-def test_nothing_but_our_own_errors_comes_of_any_bytes(name: str) -> None:
+def test_nothing_but_our_own_errors_comes_of_any_bytes(name):
     """The long run is `python -m tools.fuzz`."""
     inputs = corpus.kept(name)
     assert inputs, "no samples: `python -m tools.fuzz all --samples` writes them"
@@ -28,7 +27,7 @@ def test_nothing_but_our_own_errors_comes_of_any_bytes(name: str) -> None:
 
 @pytest.mark.always
 @pytest.mark.parametrize("form", [None, JSON, MSGPACK], ids=["text", "json", "msgpack"])
-def test_inputs_follow_from_the_seed_and_differ(form: Form | None) -> None:
+def test_inputs_follow_from_the_seed_and_differ(form):
     value = {"a": [1, 2.5, "x"], "b": {"c": None}}
     samples = [(form or JSON).write(value), (form or JSON).write([value])]
 
@@ -51,9 +50,7 @@ def hangs(data: bytes) -> None:
 
 
 @pytest.mark.parametrize(("run", "told"), [(raises, "KeyError"), (hangs, "TimeoutError")])
-def test_a_mistake_is_found_once_and_kept(
-    run: object, told: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_mistake_is_found_once_and_kept(run, told, tmp_path, monkeypatch):
     monkeypatch.setattr(driver, "SLOW_S", 0.01)
     target = Target(run=run, samples=lambda: [b"good"])  # type: ignore[arg-type]
     report = drive(target, [b"good"], seed=0, runs=20)

@@ -10,7 +10,7 @@ from tools.reliability.runs import FEW
 
 
 @pytest.mark.slow
-def test_a_run_is_disturbed_and_leaves_nothing(tmp_path: Path) -> None:
+def test_a_run_is_disturbed_and_leaves_nothing(tmp_path):
     """One node may open too few sockets, one is killed and started again."""
     with chaos(
         FEW, tmp_path, tmp_path / "run", lambda family: put_beside(family, "0", DESCRIPTORS, "39")

@@ -8,9 +8,7 @@ from tools.same_results import ERROR, REFUSED, Case, run_case
 pytestmark = pytest.mark.slow
 
 
-def test_only_cases_with_other_results_are_reported(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_only_cases_with_other_results_are_reported(monkeypatch, capsys):
     first = run_case(Case("lockstep", {}))
     assert "nodes/0/checkpoint.safetensors" in first, first
     old = {"same": first, "seed": first, "refused": first, "broken": first, "unsupported": REFUSED}

@@ -1,7 +1,6 @@
 """Hostile callers and members, a few of each; `python -m tools.security` sends all."""
 
 import threading
-from collections.abc import Iterator
 
 import pytest
 
@@ -15,7 +14,7 @@ ASKED = Asked(seed=0, repeats=1, minutes=1.0, preset="local", keep=None)
 
 
 @pytest.fixture
-def address(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+def address(monkeypatch):
     """A node without keys that is soon impatient."""
     monkeypatch.setattr(sockets, "HANDSHAKE_MS", 200)
     transport = Transport("tcp://127.0.0.1:*", {})
@@ -42,12 +41,12 @@ def address(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     "name",
     ["nothing at all", "garbage", "half a greeting", "a frame of 200 MiB", "a frame of 2^63 bytes"],
 )
-def test_who_breaks_the_rules_of_zeromq_is_cut(address: str, name: str) -> None:
+def test_who_breaks_the_rules_of_zeromq_is_cut(address, name):
     ends_s = zmtp.ends_s(address, zmtp.ABUSE[name], patience_s=30.0, count=3)
     assert max(ends_s) < 30.0
 
 
-def test_garbage_of_an_older_version_does_no_harm(address: str) -> None:
+def test_garbage_of_an_older_version_does_no_harm(address):
     """Without keys ZeroMQ takes it for messages; nobody is cut for it."""
     for _ in range(3):
         with zmtp.line_to(address, zmtp.ABUSE["garbage of an older version"][0]):
@@ -56,7 +55,7 @@ def test_garbage_of_an_older_version_does_no_harm(address: str) -> None:
 
 
 @pytest.mark.slow
-def test_nobody_gets_in_whose_key_nobody_has(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nobody_gets_in_whose_key_nobody_has(monkeypatch):
     """Whether or not somebody is there to say so."""
     monkeypatch.setattr(doors, "KEYS_WHILE_ILL", 1)
     monkeypatch.setattr(doors, "PATIENCE_S", 0.1)
@@ -66,11 +65,11 @@ def test_nobody_gets_in_whose_key_nobody_has(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.slow
-def test_what_is_sent_again_to_a_daemon_is_not_taken() -> None:
+def test_what_is_sent_again_to_a_daemon_is_not_taken():
     outcome = members.replay(ASKED, count=40)
     assert outcome.is_met, outcome.measured
     assert "the first was taken; 0 of 40" in outcome.measured
 
 
-def test_every_row_has_its_command() -> None:
+def test_every_row_has_its_command():
     assert [*ROWS] == [str(row) for row in range(12, 20)]

@@ -3,7 +3,6 @@
 import importlib.util
 import sys
 from pathlib import Path
-from types import ModuleType
 
 import numpy as np
 import pytest
@@ -15,7 +14,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.fixture(scope="module")
-def tool() -> ModuleType:
+def tool():
     spec = importlib.util.spec_from_file_location("train_scorer", ROOT / "tools/train_scorer.py")
     assert spec is not None
     assert spec.loader is not None
@@ -25,7 +24,7 @@ def tool() -> ModuleType:
     return module
 
 
-def test_images_are_shifted_with_background_moving_in(tool: ModuleType) -> None:
+def test_images_are_shifted_with_background_moving_in(tool):
     images = torch.arange(1.0, 10.0).reshape(1, 1, 3, 3).expand(200, 1, 3, 3)
     recipe = tool.Recipe(epochs=1, shift_max=1)
     moved = tool.augment(images, recipe, np.random.default_rng(0))
@@ -38,7 +37,7 @@ def test_images_are_shifted_with_background_moving_in(tool: ModuleType) -> None:
     assert {tuple(image.flatten().tolist()) for image in moved} == windows
 
 
-def test_mirroring_is_left_to_right_and_keeps_channels_together(tool: ModuleType) -> None:
+def test_mirroring_is_left_to_right_and_keeps_channels_together(tool):
     images = torch.arange(12.0).reshape(1, 2, 2, 3).expand(50, 2, 2, 3)
     recipe = tool.Recipe(epochs=1, shift_max=0, mirror=True)
     moved = tool.augment(images, recipe, np.random.default_rng(0))
@@ -49,7 +48,7 @@ def test_mirroring_is_left_to_right_and_keeps_channels_together(tool: ModuleType
 
 
 @pytest.mark.slow
-def test_one_epoch_writes_a_scorer_that_loads(tool: ModuleType, tmp_path: Path) -> None:
+def test_one_epoch_writes_a_scorer_that_loads(tool, tmp_path):
     tool.main(["digits", "--epochs", "1", "--out", str(tmp_path)])
     assert sorted(path.name for path in tmp_path.iterdir()) == [
         "digits.json",
@@ -63,7 +62,7 @@ def test_one_epoch_writes_a_scorer_that_loads(tool: ModuleType, tmp_path: Path) 
 
 
 @pytest.mark.slow
-def test_the_seed_decides(tool: ModuleType, tmp_path: Path) -> None:
+def test_the_seed_decides(tool, tmp_path):
     sums = []
     for run, seed in enumerate(["3", "3", "4"]):
         out = tmp_path / str(run)
@@ -74,9 +73,7 @@ def test_the_seed_decides(tool: ModuleType, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["--validate", "--cross-validate"])
-def test_measuring_writes_nothing(
-    tool: ModuleType, tmp_path: Path, kind: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_measuring_writes_nothing(tool, tmp_path, kind, capsys):
     tool.main(["digits", "--epochs", "1", "--out", str(tmp_path), kind])
     assert list(tmp_path.iterdir()) == []
     assert "accuracy 0." in capsys.readouterr().out.splitlines()[-1]

@@ -1,7 +1,7 @@
 """A word with a member of a run, with keys and without."""
 
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -21,7 +21,7 @@ PATIENCE_S = 30.0
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def folder(tmp_path):
     """Keys of members A and M."""
     for node in "AM":
         create(tmp_path / "keys", node)
@@ -50,7 +50,7 @@ def member(keys: Keyring | None) -> Iterator[str]:
         thread.join()
 
 
-def test_who_has_keys_need_not_know_who_listens_there(folder: Path) -> None:
+def test_who_has_keys_need_not_know_who_listens_there(folder):
     """Its own key and A's come before that of M, which it is."""
     create(folder, "new")
     create(folder, "L")
@@ -60,7 +60,7 @@ def test_who_has_keys_need_not_know_who_listens_there(folder: Path) -> None:
         assert say(Leave(clock=5)) == LeaveAck(clock=5)
 
 
-def test_without_keys_it_is_the_same(folder: Path) -> None:
+def test_without_keys_it_is_the_same(folder):
     with member(None) as address, conversation(address, PATIENCE_S) as say:
         assert say(Leave(clock=4)) == LeaveAck(clock=4)
 
@@ -87,7 +87,7 @@ def stranger(tmp_path: Path, folder: Path, *known: str, name: str = "new") -> Ke
     return Keyring(tmp_path / "own", name)
 
 
-def test_a_stranger_is_invited_by_none_of_its_names(tmp_path: Path, folder: Path) -> None:
+def test_a_stranger_is_invited_by_none_of_its_names(tmp_path, folder):
     """Without keys each of them is one more member, and all together outvote the others."""
     with member(Keyring(folder, "M")) as address:
         for name in ("sybil-0", "sybil-1", "sybil-2"):
@@ -112,20 +112,18 @@ def refusal(address: str, keys: Keyring | None) -> str:
     ],
     ids=["not known to them", "does not know them", "has none"],
 )
-def test_who_is_not_let_in_is_told_what_to_do(
-    tmp_path: Path, folder: Path, has_keys: bool, known: str, told: str
-) -> None:
+def test_who_is_not_let_in_is_told_what_to_do(tmp_path, folder, has_keys, known, told):
     keys = stranger(tmp_path, folder, *known) if has_keys else None
     with member(Keyring(folder, "M")) as address:
         assert told in refusal(address, keys)
 
 
-def test_keys_are_for_runs_with_keys(folder: Path) -> None:
+def test_keys_are_for_runs_with_keys(folder):
     with member(None) as address:
         assert "leave out `--keys`" in refusal(address, Keyring(folder, "A"))
 
 
-def test_how_a_call_is_taken(folder: Path, open_pair: Callable[[str, str], CurveKeys]) -> None:
+def test_how_a_call_is_taken(folder, open_pair):
     with member(Keyring(folder, "M")) as address:
         assert welcome_of(address, PATIENCE_S, open_pair("A", "M")) == "welcome"
         assert welcome_of(address, PATIENCE_S, open_pair("A", "A")) == "other_key"
@@ -133,7 +131,7 @@ def test_how_a_call_is_taken(folder: Path, open_pair: Callable[[str, str], Curve
 
 
 @pytest.fixture
-def open_pair(folder: Path) -> Callable[[str, str], CurveKeys]:
+def open_pair(folder):
     def pair(own: str, theirs: str) -> CurveKeys:
         ring = Keyring(folder, own)
         key = ring.key_of(theirs)

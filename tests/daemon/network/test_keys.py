@@ -3,7 +3,6 @@
 import os
 import shutil
 import stat
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -27,7 +26,7 @@ def public(folder: Path, node: str) -> Path:
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def folder(tmp_path):
     """Keys of A, B and C."""
     for node in "ABC":
         create(tmp_path / "keys", node)
@@ -35,12 +34,12 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def said() -> list[str]:
+def said():
     return []
 
 
 @pytest.fixture
-def ring(folder: Path, said: list[str]) -> Keyring:
+def ring(folder, said):
     return Keyring(folder, "A", say=said.append)
 
 
@@ -48,7 +47,7 @@ def key(folder: Path, node: str) -> str:
     return own_pair(folder, node).public
 
 
-def test_a_secret_is_for_its_owner_and_the_public_key_for_all(tmp_path: Path) -> None:
+def test_a_secret_is_for_its_owner_and_the_public_key_for_all(tmp_path):
     before = os.umask(0)
     try:
         pair = create(tmp_path / "new" / "keys", "A")
@@ -64,7 +63,7 @@ def test_a_secret_is_for_its_owner_and_the_public_key_for_all(tmp_path: Path) ->
     assert {path.name for path in folder.iterdir()} == {"A.key_secret", AUTHORIZED}
 
 
-def test_no_key_is_overwritten(folder: Path) -> None:
+def test_no_key_is_overwritten(folder):
     before = own_pair(folder, "A")
     with pytest.raises(ConfigError, match="node `A` already"):
         create(folder, "A")
@@ -75,25 +74,25 @@ def test_no_key_is_overwritten(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("node", ["", "../A", ".A", "a/b", "x" * 65])
-def test_an_id_that_is_none_makes_no_file(tmp_path: Path, node: str) -> None:
+def test_an_id_that_is_none_makes_no_file(tmp_path, node):
     with pytest.raises(ConfigError, match="the id of a node"):
         create(tmp_path, node)
     assert not list(tmp_path.iterdir())
 
 
-def test_a_folder_that_cannot_be_written_is_one_clear_line(tmp_path: Path) -> None:
+def test_a_folder_that_cannot_be_written_is_one_clear_line(tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(ConfigError, match="cannot write"):
         create(tmp_path / "file", "A")
 
 
-def test_a_key_that_is_missing_says_how_to_make_one(folder: Path) -> None:
+def test_a_key_that_is_missing_says_how_to_make_one(folder):
     with pytest.raises(ConfigError, match=r"node `D`.*p2pgan keys new D --out"):
         own_pair(folder, "D")
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604])
-def test_a_secret_that_others_can_read_is_refused(folder: Path, mode: int) -> None:
+def test_a_secret_that_others_can_read_is_refused(folder, mode):
     (folder / "A.key_secret").chmod(mode)
     with pytest.raises(ConfigError, match=f"mode {mode:04o}.*chmod 600"):
         own_pair(folder, "A")
@@ -118,20 +117,20 @@ def swapped(folder: Path) -> bytes:
     ],
     ids=["empty", "bytes", "public", "no value", "short", "torn", "of two"],
 )
-def test_a_malformed_pair_is_refused(folder: Path, content: Callable[[Path], bytes]) -> None:
+def test_a_malformed_pair_is_refused(folder, content):
     (folder / "A.key_secret").write_bytes(content(folder))
     with pytest.raises(ConfigError, match=r"valid key pair.*`p2pgan keys new`"):
         own_pair(folder, "A")
 
 
-def test_a_single_pair_says_whose_folder_it_is(folder: Path, tmp_path: Path) -> None:
+def test_a_single_pair_says_whose_folder_it_is(folder, tmp_path):
     assert only_owner(folder) is None
     assert only_owner(tmp_path / "nowhere") is None
     create(tmp_path / "one", "host.example-1a")
     assert only_owner(tmp_path / "one") == "host.example-1a"
 
 
-def test_who_has_which_key(folder: Path, ring: Keyring, said: list[str]) -> None:
+def test_who_has_which_key(folder, ring, said):
     assert {*ring.nodes()} == {"A", "B", "C"}
     assert [ring.node_of(key(folder, node)) for node in "ABC"] == ["A", "B", "C"]
     assert ring.key_of("B") == key(folder, "B")
@@ -140,7 +139,7 @@ def test_who_has_which_key(folder: Path, ring: Keyring, said: list[str]) -> None
     assert said == []
 
 
-def test_a_key_that_goes_shuts_out_and_one_that_comes_lets_in(folder: Path, ring: Keyring) -> None:
+def test_a_key_that_goes_shuts_out_and_one_that_comes_lets_in(folder, ring):
     gone = key(folder, "B")
     public(folder, "B").rename(folder / "aside")
     assert {*ring.look()} == {"B"}
@@ -150,7 +149,7 @@ def test_a_key_that_goes_shuts_out_and_one_that_comes_lets_in(folder: Path, ring
     assert ring.node_of(gone) == "B"
 
 
-def test_a_new_key_takes_the_place_of_the_former(folder: Path, ring: Keyring) -> None:
+def test_a_new_key_takes_the_place_of_the_former(folder, ring):
     former = key(folder, "B")
     (folder / "B.key_secret").unlink()
     public(folder, "B").unlink()
@@ -159,15 +158,13 @@ def test_a_new_key_takes_the_place_of_the_former(folder: Path, ring: Keyring) ->
     assert (ring.node_of(former), ring.key_of("B")) == (None, key(folder, "B"))
 
 
-def test_a_folder_that_is_gone_lets_nobody_in(folder: Path, ring: Keyring) -> None:
+def test_a_folder_that_is_gone_lets_nobody_in(folder, ring):
     shutil.rmtree(folder / AUTHORIZED)
     assert {*ring.look()} == {"B", "C"}
     assert {*ring.nodes()} == {"A"}
 
 
-def test_what_cannot_be_read_for_the_moment_is_as_it_was(
-    ring: Keyring, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_what_cannot_be_read_for_the_moment_is_as_it_was(ring, monkeypatch):
     def refused(path: object) -> None:
         raise OSError(24, "Too many open files")
 
@@ -176,7 +173,7 @@ def test_what_cannot_be_read_for_the_moment_is_as_it_was(
     assert {*ring.nodes()} == {"A", "B", "C"}
 
 
-def test_a_bad_file_harms_its_node_alone(folder: Path, ring: Keyring, said: list[str]) -> None:
+def test_a_bad_file_harms_its_node_alone(folder, ring, said):
     public(folder, "B").write_text("nonsense")
     assert {*ring.look()} == {"B"}
     assert {*ring.nodes()} == {"A", "C"}
@@ -186,9 +183,7 @@ def test_a_bad_file_harms_its_node_alone(folder: Path, ring: Keyring, said: list
     assert len(said) == 1
 
 
-def test_two_nodes_with_one_key_are_neither_of_them(
-    folder: Path, ring: Keyring, said: list[str]
-) -> None:
+def test_two_nodes_with_one_key_are_neither_of_them(folder, ring, said):
     shutil.copy(public(folder, "B"), public(folder, "X"))
     assert {*ring.look()} == {"B"}
     assert ring.node_of(key(folder, "B")) is None
@@ -198,9 +193,7 @@ def test_two_nodes_with_one_key_are_neither_of_them(
     assert ring.node_of(key(folder, "A")) == "A", "nobody takes our own"
 
 
-def test_the_overlay_s_keys_count_where_no_file_says_otherwise(
-    tmp_path: Path, folder: Path
-) -> None:
+def test_the_overlay_s_keys_count_where_no_file_says_otherwise(tmp_path, folder):
     alone = tmp_path / "alone"
     create(alone, "A")
     ring = Keyring(alone, "A", {"B": key(folder, "B"), "C": key(folder, "C")})
@@ -216,7 +209,7 @@ def test_the_overlay_s_keys_count_where_no_file_says_otherwise(
 # -- the setting `keys` ---------------------------------------------------------------------------
 
 
-def test_a_run_gets_its_own_keys_and_keeps_them(tmp_path: Path) -> None:
+def test_a_run_gets_its_own_keys_and_keeps_them(tmp_path):
     run = tmp_path / "keys"
     assert folder_of("auto", run) is None
     provide("auto", run, "AB")
@@ -228,7 +221,7 @@ def test_a_run_gets_its_own_keys_and_keeps_them(tmp_path: Path) -> None:
     assert {*Keyring(run, "B").nodes()} == {"A", "B", "C"}
 
 
-def test_a_folder_that_somebody_names_is_not_changed(folder: Path, tmp_path: Path) -> None:
+def test_a_folder_that_somebody_names_is_not_changed(folder, tmp_path):
     run = tmp_path / "run"
     provide(str(folder), run, "ABC")
     assert folder_of(str(folder), run) == folder
@@ -257,7 +250,7 @@ def test_a_key_that_windows_has_saved_again_is_the_same(tmp_path, encoding):
         "ipc:///tmp/node.sock",
     ],
 )
-def test_what_only_this_machine_reaches(address: str) -> None:
+def test_what_only_this_machine_reaches(address):
     assert is_local(address)
     check_exposure(address, has_keys=False, is_insecure=False)
 
@@ -273,14 +266,14 @@ def test_what_only_this_machine_reaches(address: str) -> None:
         "tcp://no.such.host.invalid:5550",
     ],
 )
-def test_what_others_may_reach_wants_keys_or_a_word(zone, address: str) -> None:
+def test_what_others_may_reach_wants_keys_or_a_word(zone, address):
     with pytest.raises(ConfigError, match=r"p2pgan keys new.*--keys FOLDER.*--insecure"):
         check_exposure(address, has_keys=False, is_insecure=False)
     check_exposure(address, has_keys=True, is_insecure=False)
     check_exposure(address, has_keys=False, is_insecure=True)
 
 
-def test_a_name_counts_by_all_that_it_stands_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_name_counts_by_all_that_it_stands_for(monkeypatch):
     found = [(2, 1, 6, "", ("127.0.0.1", 0)), (2, 1, 6, "", ("10.0.0.3", 0))]
     monkeypatch.setattr("socket.getaddrinfo", lambda host, port: found)
     assert not is_local("tcp://two.places:5550")

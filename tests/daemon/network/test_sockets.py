@@ -4,7 +4,6 @@ import os
 import resource
 import socket
 import sys
-from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 
 import pytest
@@ -19,7 +18,7 @@ from p2pgan.node.wire import RECONNECT_MAX_MS, RECONNECT_MS
 from tests.ports import free_port
 
 
-def test_a_dead_peer_is_knocked_at_less_and_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_dead_peer_is_knocked_at_less_and_less_often(monkeypatch):
     """Pauses of ZeroMQ's own, with a hundredth of our times; 5 s in the end."""
     monkeypatch.setattr(sockets, "RECONNECT_MS", RECONNECT_MS // 100)
     monkeypatch.setattr(sockets, "RECONNECT_MAX_MS", RECONNECT_MAX_MS // 100)
@@ -38,12 +37,12 @@ def test_a_dead_peer_is_knocked_at_less_and_less_often(monkeypatch: pytest.Monke
 
 
 @pytest.mark.parametrize("address", ["tcp://192.0.2.7:5000", "nonsense", "tcp://no.such.host:1"])
-def test_an_address_that_is_not_ours_is_one_clear_line(zone, address: str) -> None:
+def test_an_address_that_is_not_ours_is_one_clear_line(zone, address):
     with zmq.Context() as context, pytest.raises(TransportError, match="address"):
         sockets.listen(context, address)
 
 
-def test_a_process_may_open_as_many_files_as_its_owner_may_allow_it() -> None:
+def test_a_process_may_open_as_many_files_as_its_owner_may_allow_it():
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(256, before[1]), before[1]))
@@ -53,12 +52,8 @@ def test_a_process_may_open_as_many_files_as_its_owner_may_allow_it() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
-Pair = tuple[socket.socket, socket.socket, socket.socket]
-"""Who listens, whom it has accepted, and who has called."""
-
-
 @pytest.fixture
-def pair() -> Iterator[Pair]:
+def pair():
     with ExitStack() as stack:
         listening = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         caller = stack.enter_context(socket.create_connection(listening.getsockname()))
@@ -66,13 +61,13 @@ def pair() -> Iterator[Pair]:
         yield listening, stack.enter_context(accepted), caller
 
 
-def test_both_ends_find_a_cut_connection_closed(pair: Pair) -> None:
+def test_both_ends_find_a_cut_connection_closed(pair):
     _, accepted, caller = pair
     cut(accepted.fileno())
     assert (caller.recv(1), accepted.recv(1)) == (b"", b"")
 
 
-def test_who_waits_for_room_is_told_when_the_connection_is_closed(pair: Pair) -> None:
+def test_who_waits_for_room_is_told_when_the_connection_is_closed(pair):
     _, accepted, caller = pair
     caller.setblocking(False)
     with suppress(BlockingIOError):
@@ -87,13 +82,13 @@ def test_who_waits_for_room_is_told_when_the_connection_is_closed(pair: Pair) ->
         caller.sendall(bytes(10_000_000))
 
 
-def test_a_cut_leaves_the_descriptor_to_its_owner(pair: Pair) -> None:
+def test_a_cut_leaves_the_descriptor_to_its_owner(pair):
     _, accepted, _ = pair
     cut(accepted.fileno())
     os.fstat(accepted.fileno())
 
 
-def test_a_connection_to_another_port_is_left_alone(pair: Pair) -> None:
+def test_a_connection_to_another_port_is_left_alone(pair):
     listening, accepted, caller = pair
     port = listening.getsockname()[1]
     cut(caller.fileno(), port)  # it leads away from ours
@@ -103,7 +98,7 @@ def test_a_connection_to_another_port_is_left_alone(pair: Pair) -> None:
     assert caller.recv(1) == b""
 
 
-def test_who_listens_goes_on(pair: Pair) -> None:
+def test_who_listens_goes_on(pair):
     listening, *_ = pair
     cut(listening.fileno())
     with socket.create_connection(listening.getsockname()):
@@ -111,7 +106,7 @@ def test_who_listens_goes_on(pair: Pair) -> None:
         accepted.close()
 
 
-def test_what_is_no_connection_is_left_alone() -> None:
+def test_what_is_no_connection_is_left_alone():
     before = len(os.listdir("/dev/fd"))
     ours, theirs = socket.socketpair()
     with ours, theirs:
@@ -131,7 +126,7 @@ def test_what_is_no_connection_is_left_alone() -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux counts")
-def test_bytes_are_counted_before_anybody_reads_them(pair: Pair) -> None:
+def test_bytes_are_counted_before_anybody_reads_them(pair):
     _, accepted, caller = pair
     assert received_bytes(accepted.fileno()) == 0
     caller.sendall(b"x" * 1000)

@@ -4,7 +4,7 @@ import socket
 import stat
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -27,7 +27,6 @@ from p2pgan.protocol.messages import Chunk, Leave, LeaveAck, Ping
 from tests.ports import free_port
 from tools.reliability.faulty_link import FaultyLinks
 
-Until = Callable[[Callable[[], Any]], Any]
 ANY = "tcp://127.0.0.1:*"
 
 
@@ -48,7 +47,7 @@ class Party:
 
 
 @pytest.fixture
-def open_party() -> Iterator[Callable[..., Party]]:
+def open_party():
     with ExitStack() as stack:
 
         def open_(
@@ -65,7 +64,7 @@ def open_party() -> Iterator[Callable[..., Party]]:
 
 
 @pytest.fixture
-def pair(open_party: Callable[..., Party], until: Until) -> tuple[Party, Party]:
+def pair(open_party, until):
     """A calls B; the connection stands."""
     b = open_party()
     a = open_party({"B": b.transport.address})
@@ -77,7 +76,7 @@ def order(exchange: str = "A.b.1", clock: int = 1) -> SendVector:
     return SendVector(peer="B", exchange=exchange, nets=("G",), round=1, clock=clock)
 
 
-def test_messages_go_there_and_answers_come_back(pair: tuple[Party, Party], until: Until) -> None:
+def test_messages_go_there_and_answers_come_back(pair, until):
     a, b = pair
     a.transport.send("B", Leave(clock=5))
     (received,) = until(lambda: b.of(ev.Received))
@@ -87,7 +86,7 @@ def test_messages_go_there_and_answers_come_back(pair: tuple[Party, Party], unti
     assert (answered.peer, answered.message) == ("B", LeaveAck(clock=6))
 
 
-def test_no_answer_is_left_lying_while_much_is_sent(pair: tuple[Party, Party]) -> None:
+def test_no_answer_is_left_lying_while_much_is_sent(pair):
     """ZeroMQ signals once: what it notices while it sends has to be looked for. A poll that misses
     an answer would wait for longer than this test may last."""
     a, b = pair
@@ -114,7 +113,7 @@ def test_no_answer_is_left_lying_while_much_is_sent(pair: tuple[Party, Party]) -
         answering.join()
 
 
-def test_a_vector_arrives_in_chunks_and_in_order(pair: tuple[Party, Party], until: Until) -> None:
+def test_a_vector_arrives_in_chunks_and_in_order(pair, until):
     a, b = pair
     data = bytes(range(256)) * 4096
     assert a.transport.send_vector(order(), data, 65_536) is None
@@ -126,7 +125,7 @@ def test_a_vector_arrives_in_chunks_and_in_order(pair: tuple[Party, Party], unti
     assert b"".join(event.payload for event in chunks) == data
 
 
-def test_both_ends_count_the_same(pair: tuple[Party, Party], until: Until) -> None:
+def test_both_ends_count_the_same(pair, until):
     """What one end gave ZeroMQ is what the other end got of it, headers and all."""
     a, b = pair
     a.transport.send_vector(order(), bytes(10_000), 4096)
@@ -142,9 +141,7 @@ def test_both_ends_count_the_same(pair: tuple[Party, Party], until: Until) -> No
 
 
 @pytest.mark.slow
-def test_a_vector_that_is_replaced_in_the_queue_is_not_counted(
-    pair: tuple[Party, Party], until: Until
-) -> None:
+def test_a_vector_that_is_replaced_in_the_queue_is_not_counted(pair, until):
     a, b = pair
     data = bytes(64 * 1024 * 1024)
     for exchange in ("first", "second", "third"):
@@ -155,7 +152,7 @@ def test_a_vector_that_is_replaced_in_the_queue_is_not_counted(
 
 
 @pytest.mark.slow
-def test_a_peer_that_does_not_read_blocks_nobody(pair: tuple[Party, Party], until: Until) -> None:
+def test_a_peer_that_does_not_read_blocks_nobody(pair, until):
     """Far more than the sockets hold: one vector is begun, the others replace each other."""
     a, b = pair
     data = bytes(64 * 1024 * 1024)
@@ -167,9 +164,7 @@ def test_a_peer_that_does_not_read_blocks_nobody(pair: tuple[Party, Party], unti
     assert exchanges == ["first"] * 256 + ["third"] * 256
 
 
-def test_a_vector_that_gets_no_credit_goes_on_after_a_while(
-    open_party: Callable[..., Party], until: Until
-) -> None:
+def test_a_vector_that_gets_no_credit_goes_on_after_a_while(open_party, until):
     b = open_party()
     now_s = [0.0]
     a = open_party({"B": b.transport.address}, clock=lambda: now_s[0])
@@ -191,9 +186,7 @@ def test_a_vector_that_gets_no_credit_goes_on_after_a_while(
 
 
 @pytest.mark.slow
-def test_a_probe_does_not_wait_for_a_vector_on_a_slow_link(
-    open_party: Callable[..., Party], until: Until
-) -> None:
+def test_a_probe_does_not_wait_for_a_vector_on_a_slow_link(open_party, until):
     b = open_party()
     with FaultyLinks() as links:
         link = links.to(b.transport.address)
@@ -213,16 +206,14 @@ def test_a_probe_does_not_wait_for_a_vector_on_a_slow_link(
     assert b"".join(event.payload for event in b.of(ev.Received)) == data
 
 
-def test_numbers_that_are_not_finite_are_noticed(pair: tuple[Party, Party], until: Until) -> None:
+def test_numbers_that_are_not_finite_are_noticed(pair, until):
     a, b = pair
     a.transport.send_vector(order(), b"\0\0\x80\x3f" + b"\0\0\xc0\x7f", 4)
     until(lambda: len(b.of(ev.Received)) == 2)
     assert [event.finite for event in b.of(ev.Received)] == [True, False]
 
 
-def test_the_end_of_a_peer_is_noticed_and_its_return(
-    open_party: Callable[..., Party], until: Until
-) -> None:
+def test_the_end_of_a_peer_is_noticed_and_its_return(open_party, until):
     b = open_party()
     address = b.transport.address
     a = open_party({"B": address})
@@ -238,13 +229,13 @@ def test_the_end_of_a_peer_is_noticed_and_its_return(
     assert received.message == Leave(clock=2), "what was for the old connection is forgotten"
 
 
-def test_an_answer_to_nobody_is_no_traffic(open_party: Callable[..., Party]) -> None:
+def test_an_answer_to_nobody_is_no_traffic(open_party):
     a = open_party()
     a.transport.reply(b"\0gone", LeaveAck(clock=1))
     assert a.transport.tallies.take() == ({}, {})
 
 
-def test_other_threads_wake_a_poll(open_party: Callable[..., Party]) -> None:
+def test_other_threads_wake_a_poll(open_party):
     a = open_party()
     thread = threading.Thread(target=a.transport.wake)
     thread.start()
@@ -252,7 +243,7 @@ def test_other_threads_wake_a_poll(open_party: Callable[..., Party]) -> None:
     thread.join()
 
 
-def test_a_closed_transport_can_be_woken(open_party: Callable[..., Party]) -> None:
+def test_a_closed_transport_can_be_woken(open_party):
     a = open_party()
     a.transport.close(0)
     a.transport.wake()
@@ -261,7 +252,7 @@ def test_a_closed_transport_can_be_woken(open_party: Callable[..., Party]) -> No
 # -- addresses ------------------------------------------------------------------------------------
 
 
-def test_an_address_in_use_is_one_clear_line(open_party: Callable[..., Party]) -> None:
+def test_an_address_in_use_is_one_clear_line(open_party):
     a = open_party()
     with pytest.raises(TransportError) as caught:
         Transport(a.transport.address, {})
@@ -270,7 +261,7 @@ def test_an_address_in_use_is_one_clear_line(open_party: Callable[..., Party]) -
     assert "hint" in str(caught.value)
 
 
-def test_a_neighbor_s_address_that_makes_no_sense_names_the_neighbor(tmp_path: Path) -> None:
+def test_a_neighbor_s_address_that_makes_no_sense_names_the_neighbor(tmp_path):
     """Our own sockets are closed then, even while somebody still looks at the error."""
     ours = f"ipc://{tmp_path}/ours"
     with pytest.raises(OverlayError, match="`B`") as caught:
@@ -283,7 +274,7 @@ def test_a_neighbor_s_address_that_makes_no_sense_names_the_neighbor(tmp_path: P
     assert caught.value.__traceback__ is not None
 
 
-def test_the_name_of_a_host_can_be_bound(open_party: Callable[..., Party]) -> None:
+def test_the_name_of_a_host_can_be_bound(open_party):
     port = free_port()
     a = open_party(address=f"tcp://localhost:{port}")
     assert a.transport.address == f"tcp://127.0.0.1:{port}"
@@ -293,8 +284,8 @@ def test_the_name_of_a_host_can_be_bound(open_party: Callable[..., Party]) -> No
 
 
 def test_with_few_descriptors_few_neighbors_are_called_and_that_is_said_once(
-    open_party: Callable[..., Party], until: Until, monkeypatch: pytest.MonkeyPatch
-) -> None:
+    open_party, until, monkeypatch
+):
     b, said = open_party(), list[str]()
     peers = dict.fromkeys("BCDEF", b.transport.address)
     monkeypatch.setattr(descriptors, "descriptors", lambda: 32 + 5 * 2 + 3)
@@ -316,7 +307,7 @@ def test_with_few_descriptors_few_neighbors_are_called_and_that_is_said_once(
 # -- control --------------------------------------------------------------------------------------
 
 
-def test_a_question_is_answered(open_party: Callable[..., Party], until: Until) -> None:
+def test_a_question_is_answered(open_party, until):
     a = open_party()
     answers: list[bytes] = []
     thread = threading.Thread(
@@ -330,7 +321,7 @@ def test_a_question_is_answered(open_party: Callable[..., Party], until: Until) 
     assert answers == [b"answer"]
 
 
-def test_silence_is_an_error(open_party: Callable[..., Party]) -> None:
+def test_silence_is_an_error(open_party):
     a = open_party()
     with pytest.raises(TransportError, match=r"within 0\.05 s"):
         ask(a.transport.control, b"question", 0.05)
@@ -338,9 +329,7 @@ def test_silence_is_an_error(open_party: Callable[..., Party]) -> None:
         ask("nonsense", b"question", 0.05)
 
 
-def test_the_control_socket_is_for_its_owner_only_and_does_not_outlive_it(
-    open_party: Callable[..., Party],
-) -> None:
+def test_the_control_socket_is_for_its_owner_only_and_does_not_outlive_it(open_party):
     transport = open_party().transport
     path = Path(transport.control.removeprefix("ipc://"))
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
@@ -355,7 +344,7 @@ def test_the_control_socket_is_for_its_owner_only_and_does_not_outlive_it(
 
 
 @pytest.fixture
-def stranger(open_party: Callable[..., Party]) -> Iterator[tuple[Any, Party]]:
+def stranger(open_party):
     """A raw DEALER of a caller that knows ZeroMQ and nothing else, and whom it calls."""
     called = open_party()
     with zmq.Context() as context, context.socket(zmq.DEALER) as dealer:
@@ -370,17 +359,13 @@ def stranger(open_party: Callable[..., Party]) -> Iterator[tuple[Any, Party]]:
      [b"\x91" * 8_000]],
     ids=["empty", "garbage", "reserved", "2 frames", "3 frames", "500 frames", "long", "deep"],
 )  # fmt: skip
-def test_garbage_is_an_event_not_a_fault_of_ours(
-    stranger: tuple[Any, Party], until: Until, frames: list[bytes]
-) -> None:
+def test_garbage_is_an_event_not_a_fault_of_ours(stranger, until, frames):
     dealer, called = stranger
     dealer.send_multipart(frames)
     assert until(lambda: called.of(ev.Malformed))[0].route
 
 
-def test_a_frame_beyond_all_bounds_cuts_the_caller(
-    stranger: tuple[Any, Party], pair: tuple[Party, Party], until: Until
-) -> None:
+def test_a_frame_beyond_all_bounds_cuts_the_caller(stranger, pair, until):
     dealer, called = stranger
     dealer.send(bytes(2 * 1024 * 1024))
     dealer.send(b"after")
@@ -393,7 +378,7 @@ def test_a_frame_beyond_all_bounds_cuts_the_caller(
     until(lambda: b.of(ev.Received))
 
 
-def test_raw_bytes_on_the_port_hurt_nobody(open_party: Callable[..., Party], until: Until) -> None:
+def test_raw_bytes_on_the_port_hurt_nobody(open_party, until):
     b = open_party()
     host, port = b.transport.address.removeprefix("tcp://").split(":")
     for data in (b"GET / HTTP/1.1\r\n\r\n", b"\xff" * 4096, b"\xff\0\0\0\0\0\0\0\1\x7f\3\0NULL"):
@@ -405,9 +390,7 @@ def test_raw_bytes_on_the_port_hurt_nobody(open_party: Callable[..., Party], unt
     until(lambda: b.of(ev.Received))
 
 
-def test_a_flood_leaves_others_their_turn(
-    stranger: tuple[Any, Party], open_party: Callable[..., Party], until: Until
-) -> None:
+def test_a_flood_leaves_others_their_turn(stranger, open_party, until):
     """One look reads a bounded number of messages of the callers."""
     dealer, called = stranger
     for _ in range(10 * MESSAGES_AT_ONCE):
@@ -418,7 +401,7 @@ def test_a_flood_leaves_others_their_turn(
         assert sum(isinstance(event, ev.Malformed) for event in events) <= MESSAGES_AT_ONCE
 
 
-def test_chunks_of_the_largest_size_pass(pair: tuple[Party, Party], until: Until) -> None:
+def test_chunks_of_the_largest_size_pass(pair, until):
     a, b = pair
     a.transport.send_vector(order(), bytes(524_288), 524_288)
     (received,) = until(lambda: b.of(ev.Received))
@@ -426,9 +409,7 @@ def test_chunks_of_the_largest_size_pass(pair: tuple[Party, Party], until: Until
     assert len(received.payload) == 524_288
 
 
-def test_callers_that_come_faster_than_they_are_read_do_not_stop_the_loop(
-    open_party: Callable[..., Party], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_callers_that_come_faster_than_they_are_read_do_not_stop_the_loop(open_party, monkeypatch):
     called = open_party()
     told = []
 

@@ -7,12 +7,10 @@ of the run is what is left of the session.
 import os
 import signal
 import sys
-from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 from unittest.mock import Mock, call
 
 import pytest
@@ -33,7 +31,6 @@ pytestmark = [
     ),
 ]
 
-Until = Callable[[Callable[[], Any]], Any]
 
 IMPATIENT = """
 import sys
@@ -121,7 +118,7 @@ def until(until):
 
 
 @pytest.fixture
-def session(tmp_path: Path, until: Until) -> Iterator[Session]:
+def session(tmp_path, until):
     made = Session(tmp_path / "run")
     try:
         until(made.is_training)
@@ -143,7 +140,7 @@ def test_neither_a_hung_nor_a_frozen_node_outlives_a_killed_supervisor(tmp_path,
         session.close()
 
 
-def test_without_the_fork_server_nobody_goes_on(session: Session, until: Until) -> None:
+def test_without_the_fork_server_nobody_goes_on(session, until):
     """And the supervisor says so."""
     os.kill(session.fork_server(), signal.SIGKILL)
     session.supervisor.wait()
@@ -153,9 +150,7 @@ def test_without_the_fork_server_nobody_goes_on(session: Session, until: Until) 
 
 
 @pytest.mark.parametrize("numbers", [[signal.SIGHUP, signal.SIGTERM], [signal.SIGINT]])
-def test_what_reaches_the_whole_group_stops_the_nodes_in_good_order(
-    session: Session, until: Until, numbers: list[signal.Signals]
-) -> None:
+def test_what_reaches_the_whole_group_stops_the_nodes_in_good_order(session, until, numbers):
     """A terminal that is closed, or a service manager that ends all processes of a service."""
     for number in numbers:
         os.killpg(session.supervisor.pid, number)
@@ -182,7 +177,7 @@ def test_a_node_has_the_environment_of_its_own_run_and_not_of_an_earlier_one(tmp
 
 
 @pytest.fixture
-def system(monkeypatch: pytest.MonkeyPatch) -> Mock:
+def system(monkeypatch):
     """Replaces everything through which a child acts on its own or another process."""
     system = Mock()
     for name in (

@@ -9,20 +9,20 @@ import pytest
 from p2pgan.daemon.up.forks import PRELOADED, UNHEARD
 
 
-def test_importing_it_imports_nothing_slow() -> None:
+def test_importing_it_imports_nothing_slow():
     slow = "[m for m in ('torch', 'zmq') if m in sys.modules]"
     code = f"import sys, p2pgan.daemon.up.forks; print({slow})"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "[]"
 
 
-def test_what_is_preloaded_can_be_imported() -> None:
+def test_what_is_preloaded_can_be_imported():
     """The fork server swallows import errors, and every child would be slow without a word."""
     assert [import_module(name).__name__ for name in PRELOADED] == PRELOADED
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
-def test_the_server_is_deaf_from_its_start_and_we_are_not() -> None:
+def test_the_server_is_deaf_from_its_start_and_we_are_not():
     """Ctrl-C goes to all processes of a terminal, and so does its end: amid its imports the server
     would print a traceback, and with it the nodes would go, however they wish to end."""
     code = (

@@ -3,7 +3,7 @@
 import errno
 import os
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -67,7 +67,7 @@ class Process:
 
 
 @pytest.fixture
-def processes(monkeypatch: pytest.MonkeyPatch) -> Processes:
+def processes(monkeypatch):
     made = Processes()
     made.Pipe = warm_up().Pipe  # type: ignore[attr-defined]
     monkeypatch.setattr(family_module, "warm_up", lambda: made)
@@ -75,7 +75,7 @@ def processes(monkeypatch: pytest.MonkeyPatch) -> Processes:
 
 
 @pytest.fixture
-def family(tmp_path: Path, processes: Processes) -> Iterator[NodeProcesses]:
+def family(tmp_path, processes):
     config = RunConfig(nodes=2, iterations=60, exchange_every=10, device="cpu")
     made = NodeProcesses(
         plan=prepare(config, tmp_path),
@@ -96,9 +96,7 @@ def family(tmp_path: Path, processes: Processes) -> Iterator[NodeProcesses]:
 @pytest.mark.parametrize(
     "error", [OSError(errno.EAGAIN, "Resource temporarily unavailable"), EOFError("unexpected EOF")]
 )
-def test_who_cannot_be_started_again_has_failed_once_more(
-    family: NodeProcesses, processes: Processes, error: Exception
-) -> None:
+def test_who_cannot_be_started_again_has_failed_once_more(family, processes, error):
     """The others go on; in the end it stays down."""
     (child,) = family.children
 
@@ -117,9 +115,7 @@ def test_who_cannot_be_started_again_has_failed_once_more(
     assert "after 2 restarts" in family.failed["0"]
 
 
-def test_who_can_be_started_at_the_second_time_is_there(
-    family: NodeProcesses, processes: Processes
-) -> None:
+def test_who_can_be_started_at_the_second_time_is_there(family, processes):
     (child,) = family.children
     errors = [BlockingIOError(errno.EAGAIN, "Resource temporarily unavailable")]
 
@@ -141,12 +137,8 @@ def test_who_can_be_started_at_the_second_time_is_there(
     ("ask", "wish"), [(NodeProcesses.stop, signal.SIGTERM), (NodeProcesses.abort, signal.SIGINT)]
 )
 def test_who_is_started_while_all_are_asked_to_stop_hears_of_it(
-    family: NodeProcesses,
-    processes: Processes,
-    monkeypatch: pytest.MonkeyPatch,
-    ask: Callable[[NodeProcesses], None],
-    wish: signal.Signals,
-) -> None:
+    family, processes, monkeypatch, ask, wish
+):
     asked: list[tuple[int, int]] = []
     monkeypatch.setattr(os, "kill", lambda pid, number: asked.append((pid, number)))
     processes.on_start = lambda: ask(family)
@@ -167,13 +159,13 @@ def test_neither_news_nor_an_earlier_error_is_a_cause(family, code, last, cause)
     assert family._cause(child, code) == cause
 
 
-def test_nothing_is_started_again_unasked() -> None:
+def test_nothing_is_started_again_unasked():
     restarts = Restarts(RestartPolicy())
     assert restarts.after_failure(0.0) is None
     assert restarts.count == 0
 
 
-def test_waits_double_until_nothing_helps() -> None:
+def test_waits_double_until_nothing_helps():
     restarts = Restarts(RestartPolicy(when="on-failure", most=5))
     now_s, waits = 100.0, []
     while (again_s := restarts.after_failure(now_s)) is not None:
@@ -183,7 +175,7 @@ def test_waits_double_until_nothing_helps() -> None:
     assert restarts.count == 5
 
 
-def test_what_ran_for_a_minute_begins_anew() -> None:
+def test_what_ran_for_a_minute_begins_anew():
     restarts = Restarts(RestartPolicy(when="on-failure", most=1))
     for failure in range(4):
         now_s = failure * WINDOW_S
@@ -192,18 +184,18 @@ def test_what_ran_for_a_minute_begins_anew() -> None:
     assert restarts.count == 4
 
 
-def test_no_wait_is_longer_than_the_longest() -> None:
+def test_no_wait_is_longer_than_the_longest():
     restarts = Restarts(RestartPolicy(when="on-failure", most=10))
     assert [restarts.after_failure(0.0) for _ in range(10)][-1] == BACKOFF_MAX_S
 
 
-def test_a_limit_of_nothing_is_refused() -> None:
+def test_a_limit_of_nothing_is_refused():
     with pytest.raises(ConfigError, match="--restart-max"):
         RestartPolicy(when="on-failure", most=0)
 
 
 @pytest.fixture
-def mocked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+def mocked(tmp_path, monkeypatch):
     """Starts runs whose processes, signals and clock are mocks."""
     clock, kill, context = Mock(return_value=0.0), Mock(), Mock()
     context.Pipe.return_value = Mock(), Mock()

@@ -76,7 +76,7 @@ def check_books(directory: RunDirectory, *, dead: frozenset[str]) -> None:
 
 
 @pytest.fixture(scope="module")
-def finished(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Any, list[Progress]]:
+def finished(tmp_path_factory):
     out = tmp_path_factory.mktemp("up") / "run"
     seen: list[Progress] = []
     daemon = msgspec.structs.replace(CONFIG.daemon, tape_mb=10.0)
@@ -86,7 +86,7 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Any, list[
 
 
 @pytest.mark.slow
-def test_a_run_is_summed_up_as_the_contract_says(finished: Any) -> None:
+def test_a_run_is_summed_up_as_the_contract_says(finished):
     out, outcome, _ = finished
     summary = outcome.summary
     assert not outcome.interrupted
@@ -112,7 +112,7 @@ def test_a_run_is_summed_up_as_the_contract_says(finished: Any) -> None:
 
 
 @pytest.mark.slow
-def test_every_vector_is_accounted_for_and_every_node_saved(finished: Any) -> None:
+def test_every_vector_is_accounted_for_and_every_node_saved(finished):
     out, _, _ = finished
     directory = RunDirectory(out)
     check_books(directory, dead=frozenset())
@@ -121,7 +121,7 @@ def test_every_vector_is_accounted_for_and_every_node_saved(finished: Any) -> No
 
 
 @pytest.mark.slow
-def test_told_the_same_once_more_all_machines_answer_the_same(finished: Any) -> None:
+def test_told_the_same_once_more_all_machines_answer_the_same(finished):
     """From their tapes alone, with members that watch each other."""
     out, _, _ = finished
     played = list(play_run(RunDirectory(out)))
@@ -130,7 +130,7 @@ def test_told_the_same_once_more_all_machines_answer_the_same(finished: Any) -> 
 
 
 @pytest.mark.slow
-def test_a_daemon_knows_by_its_id_that_it_is_hostile(tmp_path: Path) -> None:
+def test_a_daemon_knows_by_its_id_that_it_is_hostile(tmp_path):
     """Its networks reach others as lies, which move them no further than they move themselves."""
     attack = AttackConfig(kind="scaled", strength=1e6, members=("1",))
     robust = RobustConfig(generator="clipped-gossip")
@@ -161,7 +161,7 @@ def test_a_daemon_knows_by_its_id_that_it_is_hostile(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("step", ["agree", "average"])
-def test_four_processes_take_the_last_step_together(tmp_path: Path, step: Any) -> None:
+def test_four_processes_take_the_last_step_together(tmp_path, step):
     """What they agree on is one pair, to the bit; nothing that was sent is lost."""
     daemon = DaemonConfig(wait_s=60.0, drain_s=20.0, final_round_s=0.05)
     config = msgspec.structs.replace(CONFIG, nodes=4, iterations=20, final=step, daemon=daemon)
@@ -190,7 +190,7 @@ def test_four_processes_take_the_last_step_together(tmp_path: Path, step: Any) -
 
 
 @pytest.mark.slow
-def test_progress_counts_all_nodes(finished: Any) -> None:
+def test_progress_counts_all_nodes(finished):
     _, _, seen = finished
     assert seen[0].nodes == 3
     assert seen[-1].iterations == seen[-1].iterations_total == 180
@@ -200,7 +200,7 @@ def test_progress_counts_all_nodes(finished: Any) -> None:
 
 
 @pytest.mark.slow
-def test_a_killed_node_is_named_and_the_others_go_on(tmp_path: Path) -> None:
+def test_a_killed_node_is_named_and_the_others_go_on(tmp_path):
     out = tmp_path / "run"
     killed: list[int] = []
 
@@ -221,7 +221,7 @@ def test_a_killed_node_is_named_and_the_others_go_on(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_killed_node_can_be_started_again(tmp_path: Path) -> None:
+def test_a_killed_node_can_be_started_again(tmp_path):
     """At its own address; what stays down after too many starts has failed."""
     out = tmp_path / "run"
     killed: list[int] = []
@@ -254,9 +254,7 @@ def test_a_killed_node_can_be_started_again(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("times", [1, 2])
-def test_an_interrupt_stops_all_in_good_order_and_a_second_one_at_once(
-    tmp_path: Path, times: int
-) -> None:
+def test_an_interrupt_stops_all_in_good_order_and_a_second_one_at_once(tmp_path, times):
     out = tmp_path / "run"
     left = [times]
 
@@ -278,9 +276,7 @@ def test_an_interrupt_stops_all_in_good_order_and_a_second_one_at_once(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("before", [0, 1])
-def test_an_interrupt_in_the_middle_of_starting_forgets_nobody(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, before: int
-) -> None:
+def test_an_interrupt_in_the_middle_of_starting_forgets_nobody(tmp_path, monkeypatch, before):
     """Nodes that start after the interrupt have to hear of it too."""
     plan, calls = NodeProcesses._launch, iter(range(10))
 
@@ -298,14 +294,14 @@ def test_an_interrupt_in_the_middle_of_starting_forgets_nobody(
     assert multiprocessing.active_children() == []
 
 
-def test_a_directory_in_use_is_refused_before_anything_starts(tmp_path: Path) -> None:
+def test_a_directory_in_use_is_refused_before_anything_starts(tmp_path):
     (tmp_path / "thesis.tex").write_text("mine")
     with pytest.raises(RecordError, match="not empty"):
         run(CONFIG, tmp_path, lambda progress: None)
     assert [path.name for path in tmp_path.iterdir()] == ["thesis.tex"]
 
 
-def test_pooled_algorithms_are_refused_before_anything_starts(tmp_path: Path) -> None:
+def test_pooled_algorithms_are_refused_before_anything_starts(tmp_path):
     config = RunConfig(algorithm="centralised", nodes=3)
     with pytest.raises(ConfigError, match="`p2pgan simulate` runs it"):
         run(config, tmp_path / "run", lambda progress: None)
@@ -321,13 +317,13 @@ def test_pooled_algorithms_are_refused_before_anything_starts(tmp_path: Path) ->
         ("", ""),
     ],
 )
-def test_the_error_of_a_node_is_its_last_line(tmp_path: Path, text: str, line: str) -> None:
+def test_the_error_of_a_node_is_its_last_line(tmp_path, text, line):
     (tmp_path / "stderr.log").write_text(text)
     assert error_line(tmp_path / "stderr.log") == line
     assert error_line(tmp_path / "missing.log") == ""
 
 
-def test_signal_handlers_are_left_alone_outside_the_main_thread(tmp_path: Path) -> None:
+def test_signal_handlers_are_left_alone_outside_the_main_thread(tmp_path):
     """A program that runs `up` in a thread keeps its own handlers, and gets the same errors."""
     caught: list[BaseException] = []
 
@@ -347,9 +343,7 @@ def test_signal_handlers_are_left_alone_outside_the_main_thread(tmp_path: Path) 
     ("http", "places"),
     [("", ["", ""]), ("9464", ["127.0.0.1:9464", "127.0.0.1:9465"]), ("h:0", ["h:0", "h:0"])],
 )
-def test_every_node_has_a_port_of_its_own_for_questions(
-    tmp_path: Path, http: str, places: list[str]
-) -> None:
+def test_every_node_has_a_port_of_its_own_for_questions(tmp_path, http, places):
     config = msgspec.structs.replace(CONFIG, daemon=DaemonConfig(http=http))
     family = NodeProcesses(
         plan=prepare(config, tmp_path),

@@ -1,7 +1,6 @@
 """The ports that a run holds, and what stays as it was when it goes on."""
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 import zmq
@@ -31,7 +30,7 @@ def begun(tmp_path: Path, ports: list[int], name: str = "run") -> RunDirectory:
     return begin(experiment, tmp_path / name, overlay)
 
 
-def test_all_settings_are_those_of_the_run(tmp_path: Path) -> None:
+def test_all_settings_are_those_of_the_run(tmp_path):
     directory = begun(tmp_path, [5001, 5002])
     config = config_of(directory, {})
     assert (config.nodes, config.overlay, config.iterations) == (2, "ring", 100)
@@ -47,9 +46,7 @@ def test_all_settings_are_those_of_the_run(tmp_path: Path) -> None:
         {"score": {"every": 7}},
     ],
 )
-def test_what_is_the_same_may_be_said_and_how_nodes_wait_and_score_may_change(
-    tmp_path: Path, given: dict[str, Any]
-) -> None:
+def test_what_is_the_same_may_be_said_and_how_nodes_wait_and_score_may_change(tmp_path, given):
     config = config_of(begun(tmp_path, [5001, 5002]), given)
     assert config.daemon.drain_s == given.get("daemon", {}).get("drain_s", 5.0)
     assert config.score.every == given.get("score", {}).get("every", config.score.every)
@@ -63,25 +60,23 @@ def test_what_is_the_same_may_be_said_and_how_nodes_wait_and_score_may_change(
         ({"train": {"loss": "hinge"}}, "`train`"),
     ],
 )
-def test_what_contradicts_the_run_is_refused(
-    tmp_path: Path, given: dict[str, Any], told: str
-) -> None:
+def test_what_contradicts_the_run_is_refused(tmp_path, given, told):
     with pytest.raises(ConfigError, match=f"change {told}"):
         config_of(begun(tmp_path, [5001, 5002]), given)
 
 
-def test_a_run_keeps_its_name_wherever_it_lies(tmp_path: Path) -> None:
+def test_a_run_keeps_its_name_wherever_it_lies(tmp_path):
     directory = begun(tmp_path, [5001, 5002])
     directory.path.rename(tmp_path / "elsewhere")
     assert name_of(RunDirectory(tmp_path / "elsewhere")) == "run"
 
 
-def test_a_run_without_addresses_is_no_run_of_daemons(tmp_path: Path) -> None:
+def test_a_run_without_addresses_is_no_run_of_daemons(tmp_path):
     with pytest.raises(RecordError, match="p2pgan up"):
         ports_of(begun(tmp_path, []))
 
 
-def test_a_port_that_is_taken_is_named_before_anything_starts(tmp_path: Path) -> None:
+def test_a_port_that_is_taken_is_named_before_anything_starts(tmp_path):
     held, ports = reserve_ports(2)
     directory = begun(tmp_path, ports)
     held[1].listen()
@@ -103,7 +98,7 @@ def test_a_port_that_is_taken_is_named_before_anything_starts(tmp_path: Path) ->
     assert directory.event_files() == []
 
 
-def test_a_reserved_port_is_for_whoever_binds_it_by_its_number() -> None:
+def test_a_reserved_port_is_for_whoever_binds_it_by_its_number():
     held, ports = reserve_ports(20)
     others, more = reserve_ports(50)
     assert len({*ports, *more}) == 70, "nobody is given a port that is held"
@@ -113,7 +108,7 @@ def test_a_reserved_port_is_for_whoever_binds_it_by_its_number() -> None:
         reserved.close()
 
 
-def test_a_port_where_somebody_listens_is_one_clear_line() -> None:
+def test_a_port_where_somebody_listens_is_one_clear_line():
     with zmq.Context() as context, context.socket(zmq.ROUTER) as router:
         port = router.bind_to_random_port("tcp://127.0.0.1")
         with pytest.raises(TransportError, match=f"port {port} of 127.0.0.1.*node `1`"):

@@ -10,19 +10,16 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.scoring.merit import discriminator_merit, generator_merit, mean_features
 from p2pgan.mixing.averaging import mix, mixing_rows
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.prepare import prepare
 from p2pgan.types import NETS
 
 
 @pytest.fixture(scope="module")
-def experiment() -> Experiment:
+def experiment():
     return prepare(RunConfig(nodes=2, device="cpu"), Path("no-data-needed"))
 
 
-def test_a_discriminator_is_worth_how_far_it_agrees_with_the_own_one(
-    experiment: Experiment,
-) -> None:
+def test_a_discriminator_is_worth_how_far_it_agrees_with_the_own_one(experiment):
     model, rng = experiment.model, torch.Generator().manual_seed(0)
     own_P = experiment.initial_rows(1)["D"][0]
     other_P = own_P + 0.1 * torch.randn(len(own_P), generator=rng)
@@ -38,7 +35,7 @@ def test_a_discriminator_is_worth_how_far_it_agrees_with_the_own_one(
     assert discriminator_merit(model, own_P * torch.nan, own_P, images) == 0
 
 
-def test_a_generator_is_worth_the_less_the_farther_its_images_are(experiment: Experiment) -> None:
+def test_a_generator_is_worth_the_less_the_farther_its_images_are(experiment):
     images = torch.from_numpy(experiment.dataset.images[:200]).float() / 127.5 - 1
     real_F = mean_features(experiment.scoring.scorer, images[:100])
     good, poor, none = (
@@ -50,7 +47,7 @@ def test_a_generator_is_worth_the_less_the_farther_its_images_are(experiment: Ex
 
 
 @pytest.mark.slow
-def test_what_others_have_trained_is_worth_more_than_lies(experiment: Experiment) -> None:
+def test_what_others_have_trained_is_worth_more_than_lies(experiment):
     """Of nodes that exchange, with a network whose signs are flipped."""
     cohort = experiment.cohort(experiment.nodes)
     for _ in range(2):

@@ -19,7 +19,7 @@ def pictures(seed: int, count: int) -> Tensor:
 
 
 @given(st.integers(0, 2**32 - 1), st.integers(1, 8), st.integers(1, 20), st.integers(1, 20))
-def test_the_nearest_of_all_parts_in_float64(seed: int, count: int, many: int, part: int) -> None:
+def test_the_nearest_of_all_parts_in_float64(seed, count, many, part):
     images, training = pictures(seed, count), pictures(seed + 1, many)
     wanted = [
         min(float((image.double() - each.double()).norm()) for each in training) for image in images
@@ -29,7 +29,7 @@ def test_the_nearest_of_all_parts_in_float64(seed: int, count: int, many: int, p
     assert got.tolist() == pytest.approx(wanted, rel=1e-6)
 
 
-def test_a_copy_has_distance_0() -> None:
+def test_a_copy_has_distance_0():
     """Exactly: products in float32 alone would leave a few hundredths."""
     training = pictures(0, 500)
     assert nearest_neighbors(training, torch.split(training, 64), CPU)[0].tolist() == [0.0] * 500
@@ -37,6 +37,6 @@ def test_a_copy_has_distance_0() -> None:
     assert nearest_neighbors(dark, [dark], CPU)[0].tolist() == [0.0] * 3
 
 
-def test_it_is_not_divided_by_the_pixels() -> None:
+def test_it_is_not_divided_by_the_pixels():
     black, white = torch.full((1, 1, 4, 4), -1.0), torch.full((1, 1, 4, 4), 1.0)
     assert nearest_neighbors(black, [white], CPU)[0].tolist() == [8.0]

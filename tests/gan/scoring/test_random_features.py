@@ -5,7 +5,6 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 from torch.nn import functional
 
 from p2pgan.config.scorers import RANDOM
@@ -17,7 +16,7 @@ from p2pgan.pixels import to_float
 from p2pgan.seeds import EVERYONE, stream
 
 
-def test_features_of_images_of_any_size_and_channels() -> None:
+def test_features_of_images_of_any_size_and_channels():
     network = RandomFeatures(np.random.default_rng(0))
     for shape in ((1, 8, 8), (3, 32, 32), (3, 128, 128)):
         logits, features = network(torch.ones(2, *shape))
@@ -26,7 +25,7 @@ def test_features_of_images_of_any_size_and_channels() -> None:
         assert features.std() > 0
 
 
-def test_the_scorer_is_the_same_everywhere_and_draws_nothing_of_a_run() -> None:
+def test_the_scorer_is_the_same_everywhere_and_draws_nothing_of_a_run():
     images = torch.linspace(-1, 1, 3 * 8 * 8).view(1, 3, 8, 8)
     one, two = load_scorer(RANDOM), load_scorer(RANDOM)
     assert torch.equal(one(images)[1], two(images)[1])
@@ -36,11 +35,11 @@ def test_the_scorer_is_the_same_everywhere_and_draws_nothing_of_a_run() -> None:
 
 
 @pytest.fixture(scope="module")
-def digits() -> Tensor:
+def digits():
     return torch.from_numpy(to_float(load("digits", Path("none")).images[:800]))
 
 
-def test_large_differences_are_ordered(digits: Tensor) -> None:
+def test_large_differences_are_ordered(digits):
     scorer = load_scorer(RANDOM)
     real = reference(scorer, digits[:400])
     noise = torch.from_numpy(np.random.default_rng(1).uniform(-1, 1, (400, 1, 8, 8))).float()

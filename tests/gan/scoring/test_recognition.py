@@ -16,9 +16,7 @@ LOGITS = st.lists(st.integers(-3, 3).map(float), min_size=1, max_size=20)
 
 @pytest.mark.slow
 @given(real=LOGITS, fake=LOGITS, seed=st.integers(0, 99))
-def test_it_is_the_share_of_pairs_that_are_in_order(
-    real: list[float], fake: list[float], seed: int
-) -> None:
+def test_it_is_the_share_of_pairs_that_are_in_order(real, fake, seed):
     labels = np.random.default_rng(seed).integers(0, 3, len(real))
     found = recognition(torch.tensor(real), torch.from_numpy(labels), torch.tensor(fake), 3)
     for of_class in range(3):
@@ -32,12 +30,12 @@ def test_it_is_the_share_of_pairs_that_are_in_order(
         assert found[of_class] == pytest.approx(expected, nan_ok=True)
 
 
-def test_a_discriminator_that_has_diverged_knows_nothing() -> None:
+def test_a_discriminator_that_has_diverged_knows_nothing():
     numbers, labels = torch.tensor([1.0, 2.0]), torch.tensor([0, 1])
     assert all(map(math.isnan, recognition(numbers, labels, torch.tensor([math.nan]), 2)))
 
 
-def test_logits_are_one_for_each_image_and_do_not_depend_on_the_others() -> None:
+def test_logits_are_one_for_each_image_and_do_not_depend_on_the_others():
     pair = model("mlp-digits")
     vector_P = pair.discriminator.initial_vector(np.random.default_rng(0), "he")
     images = torch.rand(5, *pair.image_shape) * 2 - 1

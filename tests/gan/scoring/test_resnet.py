@@ -5,7 +5,6 @@ import hashlib
 import sys
 from collections.abc import Mapping
 from dataclasses import replace
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -75,7 +74,7 @@ def plainly(tensors: Mapping[str, Tensor], images: Tensor) -> Tensor:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("channels", [1, 3])
-def test_the_network_is_what_its_layers_say(channels: int) -> None:
+def test_the_network_is_what_its_layers_say(channels):
     tensors, rng = drawn_weights(), np.random.default_rng(1)
     network = resnet.ResNetFeatures(tensors, np.random.default_rng(2)).eval()
     images = torch.from_numpy(rng.uniform(-1, 1, (3, channels, 64, 80))).float()
@@ -87,7 +86,7 @@ def test_the_network_is_what_its_layers_say(channels: int) -> None:
     assert logits.tolist() == [[0.0]] * 3
 
 
-def test_small_images_are_enlarged_and_large_ones_seen_as_they_are() -> None:
+def test_small_images_are_enlarged_and_large_ones_seen_as_they_are():
     network = resnet.ResNetFeatures(drawn_weights(), np.random.default_rng(2)).eval()
     small = torch.from_numpy(np.random.default_rng(1).uniform(-1, 1, (2, 1, 16, 24))).float()
     enlarged = functional.interpolate(small, (64, 96), mode="bilinear")
@@ -100,7 +99,7 @@ STORED = [-5.7089, 2.5224, -3.5595, -4.999, -1.9331, -8.3347, 0.8578, -0.5862]
 """Of the image below, by the hub's weights: layer by layer in float64."""
 
 
-def test_the_hubs_weights_give_the_stored_answer() -> None:
+def test_the_hubs_weights_give_the_stored_answer():
     try:
         scorer = load_scorer("resnet18")
     except ConfigError as error:
@@ -115,7 +114,7 @@ def test_the_hubs_weights_give_the_stored_answer() -> None:
 FILE = HubFile(repository="trial/net", name="a.safetensors", revision="0" * 40, sha256="1" * 64)
 
 
-def test_a_folder_of_weights_replaces_the_hub(monkeypatch, tmp_path) -> None:
+def test_a_folder_of_weights_replaces_the_hub(monkeypatch, tmp_path):
     monkeypatch.setitem(sys.modules, "huggingface_hub", None)
     monkeypatch.setenv("P2PGAN_WEIGHTS_DIR", str(tmp_path))
     path = tmp_path / "trial/net/a.safetensors"
@@ -131,7 +130,7 @@ def test_a_folder_of_weights_replaces_the_hub(monkeypatch, tmp_path) -> None:
         fetched(file, "resnet18")
 
 
-def test_only_what_is_needed_of_the_file_is_read(tmp_path: Path) -> None:
+def test_only_what_is_needed_of_the_file_is_read(tmp_path):
     path = tmp_path / "a.safetensors"
     tensors = drawn_weights()
     save_file(tensors, path)

@@ -12,7 +12,7 @@ from torch import Tensor
 
 from p2pgan.data.datasets import load
 from p2pgan.errors import ConfigError
-from p2pgan.gan.scoring.scorer import Scorer, load_scorer
+from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import (
     Noise,
     Reference,
@@ -47,21 +47,21 @@ def by_scipy(mean_a: Tensor, cov_a: Tensor, mean_b: Tensor, cov_b: Tensor) -> fl
 
 
 @given(seeds, st.integers(1, 12))
-def test_frechet_distance_is_the_printed_formula(seed: int, features: int) -> None:
+def test_frechet_distance_is_the_printed_formula(seed, features):
     a, b = gaussian(seed, features), gaussian(seed + 1, features)
     wanted = by_scipy(*a, *b)
     assert frechet_distance(*a, *b) == pytest.approx(wanted, rel=1e-6, abs=1e-6)
 
 
 @given(seeds, st.integers(1, 10))
-def test_frechet_distance_is_symmetric_and_zero_to_itself(seed: int, features: int) -> None:
+def test_frechet_distance_is_symmetric_and_zero_to_itself(seed, features):
     a, b = gaussian(seed, features), gaussian(seed + 1, features)
     assert frechet_distance(*a, *b) == pytest.approx(frechet_distance(*b, *a), rel=1e-9)
     assert frechet_distance(*a, *a) == pytest.approx(0, abs=1e-9 * float(a[1].trace()))
 
 
 @given(seeds)
-def test_frechet_distance_does_not_depend_on_the_basis(seed: int) -> None:
+def test_frechet_distance_does_not_depend_on_the_basis(seed):
     (mean_a, cov_a), (mean_b, cov_b) = gaussian(seed, 6), gaussian(seed + 1, 6)
     turn = torch.from_numpy(np.linalg.qr(np.random.default_rng(seed).normal(size=(6, 6)))[0])
     turned = frechet_distance(
@@ -71,7 +71,7 @@ def test_frechet_distance_does_not_depend_on_the_basis(seed: int) -> None:
 
 
 @given(seeds, st.integers(1, 3))
-def test_singular_covariances_are_no_special_case(seed: int, rank: int) -> None:
+def test_singular_covariances_are_no_special_case(seed, rank):
     """Fewer samples than features: the general matrix root breaks down there."""
     a, b = gaussian(seed, 8, rank), gaussian(seed + 1, 8, rank)
     distance = frechet_distance(*a, *b)
@@ -80,7 +80,7 @@ def test_singular_covariances_are_no_special_case(seed: int, rank: int) -> None:
     assert frechet_distance(*a, *a) == pytest.approx(0, abs=1e-5)
 
 
-def test_one_dimension_is_school_mathematics() -> None:
+def test_one_dimension_is_school_mathematics():
     """(m - n)^2 + (s - t)^2 for normal distributions with deviations s and t."""
     distance = frechet_distance(
         torch.tensor([1.0]), torch.tensor([[4.0]]), torch.tensor([4.0]), torch.tensor([[9.0]])
@@ -88,7 +88,7 @@ def test_one_dimension_is_school_mathematics() -> None:
     assert distance == pytest.approx(9 + 1)
 
 
-def test_many_pairs_at_once_are_each_pair_alone() -> None:
+def test_many_pairs_at_once_are_each_pair_alone():
     pairs = [gaussian(seed, 5) for seed in range(4)]
     means = torch.stack([mean for mean, _ in pairs])
     covs = torch.stack([cov for _, cov in pairs])
@@ -108,9 +108,7 @@ def mode_score_by_loops(probabilities: list[list[float]]) -> float:
 
 
 @given(seeds, st.integers(1, 30), st.integers(1, 12))
-def test_mode_score_is_the_printed_formula_within_its_bounds(
-    seed: int, samples: int, classes: int
-) -> None:
+def test_mode_score_is_the_printed_formula_within_its_bounds(seed, samples, classes):
     rng = np.random.default_rng(seed)
     rows = rng.dirichlet(np.full(classes, 0.3), samples)
     got = mode_score(torch.from_numpy(rows))
@@ -118,7 +116,7 @@ def test_mode_score_is_the_printed_formula_within_its_bounds(
     assert 1 <= got <= classes * (1 + 1e-12)
 
 
-def test_mode_score_knows_its_extremes() -> None:
+def test_mode_score_knows_its_extremes():
     clear = torch.eye(10)
     assert mode_score(clear) == pytest.approx(10), "each sample one class, together all"
     assert mode_score(clear[:1].expand(50, 10)) == 1, "always the same class"
@@ -126,18 +124,18 @@ def test_mode_score_knows_its_extremes() -> None:
     assert mode_score(clear[:4].repeat(5, 1)) == pytest.approx(4), "four of the ten classes"
 
 
-def test_mode_scores_of_many_sets_are_each_alone() -> None:
+def test_mode_scores_of_many_sets_are_each_alone():
     rows = torch.from_numpy(np.random.default_rng(0).dirichlet([0.2] * 5, (3, 40)))
     assert mode_scores(rows).tolist() == pytest.approx([mode_score(each) for each in rows])
 
 
 @pytest.fixture(scope="module")
-def scorer() -> Scorer:
+def scorer():
     return load_scorer("digits")
 
 
 @pytest.fixture(scope="module")
-def digits(tmp_path_factory: pytest.TempPathFactory) -> tuple[Tensor, Tensor]:
+def digits(tmp_path_factory):
     """Training and test images as the scorer takes them."""
     dataset = load("digits", tmp_path_factory.getbasetemp())
     return (
@@ -146,9 +144,7 @@ def digits(tmp_path_factory: pytest.TempPathFactory) -> tuple[Tensor, Tensor]:
     )
 
 
-def test_a_reference_is_the_mean_and_covariance_of_the_features(
-    scorer: Scorer, digits: tuple[Tensor, Tensor]
-) -> None:
+def test_a_reference_is_the_mean_and_covariance_of_the_features(scorer, digits):
     _, test = digits
     real = reference(scorer, test, batch=50)
     features = scorer(test)[1].double().numpy()
@@ -158,7 +154,7 @@ def test_a_reference_is_the_mean_and_covariance_of_the_features(
     assert np.allclose(real.covariance_FF.numpy(), np.cov(features.T), atol=1e-4)
 
 
-def test_real_images_score_best(scorer: Scorer, digits: tuple[Tensor, Tensor]) -> None:
+def test_real_images_score_best(scorer, digits):
     """Their MS is near the number of classes, their FID to themselves 0, noise far away."""
     train, test = digits
     real = reference(scorer, test)
@@ -177,7 +173,7 @@ def _noise(count: int) -> np.ndarray:
 
 
 @pytest.mark.slow
-def test_fewer_classes_lower_both_scores(scorer: Scorer, digits: tuple[Tensor, Tensor]) -> None:
+def test_fewer_classes_lower_both_scores(scorer, digits):
     """What a generator that lost its modes gets."""
     train, test = digits
     real = reference(scorer, test)
@@ -187,7 +183,7 @@ def test_fewer_classes_lower_both_scores(scorer: Scorer, digits: tuple[Tensor, T
     assert half.fid > 10 * score(scorer, real, train).fid
 
 
-def test_nodes_together_score_as_each_alone(scorer: Scorer, digits: tuple[Tensor, Tensor]) -> None:
+def test_nodes_together_score_as_each_alone(scorer, digits):
     train, test = digits
     real = reference(scorer, test)
     images = torch.stack([train[:300], train[300:600], torch.from_numpy(_noise(300))])
@@ -201,7 +197,7 @@ def test_nodes_together_score_as_each_alone(scorer: Scorer, digits: tuple[Tensor
 
 @settings(max_examples=5, deadline=None)
 @given(st.permutations(range(60)))
-def test_the_order_of_images_does_not_matter(order: list[int]) -> None:
+def test_the_order_of_images_does_not_matter(order):
     scorer = load_scorer("digits")
     images = torch.from_numpy(_noise(60))
     real = reference(scorer, torch.from_numpy(_noise(90)[30:]))
@@ -210,7 +206,7 @@ def test_the_order_of_images_does_not_matter(order: list[int]) -> None:
     assert first.ms == pytest.approx(second.ms, rel=1e-6)
 
 
-def test_one_image_is_too_few(scorer: Scorer) -> None:
+def test_one_image_is_too_few(scorer):
     real = Reference(torch.zeros(32), torch.eye(32), samples=10)
     with pytest.raises(ConfigError, match="at least 2 images to score, got `1`"):
         score(scorer, real, torch.zeros(1, 1, 8, 8))
@@ -249,32 +245,32 @@ def means(generated: tuple[torch.Tensor, torch.Tensor], noise: Noise) -> tuple[f
 
 @pytest.mark.slow
 @pytest.mark.parametrize("deviation", [0.5, 2.0, 4.0])
-def test_noise_makes_no_generator_look_better_than_it_is(deviation: float) -> None:
+def test_noise_makes_no_generator_look_better_than_it_is(deviation):
     flat = statistics(np.full(FEATURES, 3.0), 2)
     exact, plain, corrected = means(flat, Noise(0.05, deviation))
     assert plain < 0.85 * exact
     assert corrected == pytest.approx(exact, rel=0.2)
 
 
-def test_a_good_generator_stays_one() -> None:
+def test_a_good_generator_stays_one():
     exact, _, corrected = means(statistics(SCALES, 3), Noise(0.05, 0.5))
     assert exact < corrected < exact + 5
 
 
-def test_without_noise_it_is_fid() -> None:
+def test_without_noise_it_is_fid():
     real, generated = statistics(SCALES, 0), statistics(SCALES[::-1], 1)
     found = distance_to_noisy(real, Noise(0.0, 0.0), generated)
     assert found == pytest.approx(frechet_distance(*real, *generated), rel=1e-6)
 
 
-def test_the_noise_in_a_mean_is_taken_off_its_squared_distance_but_never_below_0() -> None:
+def test_the_noise_in_a_mean_is_taken_off_its_squared_distance_but_never_below_0():
     zero, eye = torch.zeros(4).double(), torch.eye(4).double()
     for shift, wanted in ((3, 4 * (9 - 0.25)), (0.1, 0)):
         found = distance_to_noisy((zero, eye), Noise(0.5, 0.0), (zero + shift, eye))
         assert found == pytest.approx(wanted)
 
 
-def test_the_noise_in_a_covariance_does_not_make_a_blurred_generator_look_better() -> None:
+def test_the_noise_in_a_covariance_does_not_make_a_blurred_generator_look_better():
     zero, eye = torch.zeros(16).double(), torch.eye(16).double()
     real = torch.diag(torch.tensor([50.0] + [0.0] * 15)).double()
     noisy = real + 0.5 * symmetric(16, np.random.default_rng(0))
@@ -285,7 +281,7 @@ def test_the_noise_in_a_covariance_does_not_make_a_blurred_generator_look_better
 
 
 @pytest.mark.parametrize(("noise", "wanted"), [(None, 2 * 9), (Noise(1.0, 0.0), 2 * 8)])
-def test_the_fid_over_all_nodes_is_against_their_statistics_less_their_noise(noise, wanted) -> None:
+def test_the_fid_over_all_nodes_is_against_their_statistics_less_their_noise(noise, wanted):
     def pixels(images: Tensor) -> tuple[Tensor, Tensor]:
         return torch.ones(len(images), 1), images
 

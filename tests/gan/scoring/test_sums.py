@@ -45,7 +45,7 @@ def total(parts: list[torch.Tensor]) -> Sums:
 
 @pytest.mark.parametrize("scale", [1e-2, 1.0, 100.0])
 @pytest.mark.parametrize("seed", range(3))
-def test_sums_of_nodes_give_the_statistics_of_all_images(seed: int, scale: float) -> None:
+def test_sums_of_nodes_give_the_statistics_of_all_images(seed, scale):
     parts = features_of_nodes(seed, (20, 300, 45), scale)
 
     found, whole = total(parts).reference, Reference.of(torch.cat(parts))
@@ -61,7 +61,7 @@ def test_sums_of_nodes_give_the_statistics_of_all_images(seed: int, scale: float
     assert fids[0] == pytest.approx(fids[1], rel=1e-3)
 
 
-def test_sums_add_up_one_by_one() -> None:
+def test_sums_add_up_one_by_one():
     parts = features_of_nodes(0, (4, 5))
 
     both = Sums.of(parts[0]) + Sums.of(parts[1])
@@ -73,15 +73,15 @@ def test_sums_add_up_one_by_one() -> None:
 
 
 @pytest.mark.parametrize("features", [1, 2, 32, 64, 512, 2048])
-def test_a_size_tells_the_number_of_features(features: int) -> None:
+def test_a_size_tells_the_number_of_features(features):
     assert features_of(bytes_of(features)) == features
 
 
-def test_one_megabyte_holds_512_features() -> None:
+def test_one_megabyte_holds_512_features():
     assert bytes_of(512) == 1_054_744
 
 
-def test_fewer_images_than_needed_are_told_by_their_products() -> None:
+def test_fewer_images_than_needed_are_told_by_their_products():
     """Why a node needs more images than there are features."""
     rng = np.random.default_rng(1)
     inside, outside = rng.normal(size=(2, FEATURES))
@@ -100,7 +100,7 @@ def test_fewer_images_than_needed_are_told_by_their_products() -> None:
 
 
 @pytest.mark.parametrize("value", [1e8, float("nan"), float("inf")])
-def test_features_that_do_not_fit_are_refused(value: float) -> None:
+def test_features_that_do_not_fit_are_refused(value):
     features = torch.ones(5, FEATURES, dtype=torch.float64)
     features[2, 3] = value
 
@@ -108,7 +108,7 @@ def test_features_that_do_not_fit_are_refused(value: float) -> None:
         Sums.of(features).encode()
 
 
-def test_sums_of_one_image_are_no_reference() -> None:
+def test_sums_of_one_image_are_no_reference():
     with pytest.raises(ConfigError, match="at least 2"):
         _ = Sums.of(torch.ones(1, FEATURES)).reference
 

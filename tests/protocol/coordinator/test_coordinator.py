@@ -1,8 +1,5 @@
 """What coordinators of both systems share."""
 
-from collections.abc import Callable
-from typing import Any
-
 import msgspec
 import pytest
 from hypothesis import given
@@ -33,26 +30,26 @@ def machine(state: bytes = b"") -> FlGanCoordinator:
     )
 
 
-def test_it_goes_on_where_the_checkpoint_was_made() -> None:
+def test_it_goes_on_where_the_checkpoint_was_made():
     state = CoordinatorState(round=2, updates=4, clock=77, places={}, moves_due=False)
     restored = machine(msgspec.msgpack.encode(state)).statistics()
     assert (restored.round, restored.iterations, restored.clock) == (2, 4, 77)
 
 
 @pytest.mark.parametrize("state", [b"junk", msgspec.msgpack.encode({"round": 1}), b"\xc1"])
-def test_a_state_of_something_else_is_refused(state: bytes) -> None:
+def test_a_state_of_something_else_is_refused(state):
     with pytest.raises(LocalProtocolError, match=r"saved state.* at checkpoint"):
         machine(state)
 
 
-def test_a_state_of_a_longer_run_is_refused() -> None:
+def test_a_state_of_a_longer_run_is_refused():
     state = CoordinatorState(round=4, updates=8, clock=77, places={}, moves_due=False)
     with pytest.raises(LocalProtocolError, match=r"round 4.* at checkpoint"):
         machine(msgspec.msgpack.encode(state))
 
 
 @pytest.mark.parametrize("system", ["fl", "sync"])
-def test_without_test_images_there_are_no_scores(star_of: Callable[..., Any], system: str) -> None:
+def test_without_test_images_there_are_no_scores(star_of, system):
     star = star_of(2, system, is_scored=lambda round_: True)
     star.samples = 0
     star.start()
@@ -87,7 +84,7 @@ def greeting(*, is_resumed: bool) -> FlGanCoordinator:
     return coordinator
 
 
-def test_one_that_comes_back_early_knocks_until_its_former_self_is_forgotten() -> None:
+def test_one_that_comes_back_early_knocks_until_its_former_self_is_forgotten():
     coordinator = greeting(is_resumed=True)
     for second in range(1, 20):
         told = coordinator.handle(TAKEN, 99.5 + second)
@@ -98,7 +95,7 @@ def test_one_that_comes_back_early_knocks_until_its_former_self_is_forgotten() -
     assert "already taken" in close.failure
 
 
-def test_it_is_welcome_at_last() -> None:
+def test_it_is_welcome_at_last():
     coordinator = greeting(is_resumed=True)
     coordinator.handle(TAKEN, 101.0)
     coordinator.handle(GREET, 102.0)
@@ -108,14 +105,14 @@ def test_it_is_welcome_at_last() -> None:
     assert not said(coordinator.handle(GREET, 103.0))
 
 
-def test_it_knocks_at_no_broken_connection() -> None:
+def test_it_knocks_at_no_broken_connection():
     coordinator = greeting(is_resumed=True)
     coordinator.handle(TAKEN, 101.0)
     coordinator.handle(ev.LinkDown(peer="w0"), 101.5)
     assert not said(coordinator.handle(GREET, 102.0))
 
 
-def test_a_second_one_that_has_no_past_ends_at_once() -> None:
+def test_a_second_one_that_has_no_past_ends_at_once():
     coordinator = greeting(is_resumed=False)
     (close,) = said(coordinator.handle(TAKEN, 101.0))
     assert isinstance(close, do.Close)
@@ -124,7 +121,7 @@ def test_a_second_one_that_has_no_past_ends_at_once() -> None:
 @given(
     st.lists(st.tuples(st.sampled_from(["ask", "forgive", "answer"]), st.integers(0, 20))),
 )
-def test_what_is_owed_was_asked_and_questions_are_bounded(steps: list[tuple[str, int]]) -> None:
+def test_what_is_owed_was_asked_and_questions_are_bounded(steps):
     debtor = WorkerRequests()
     for now, (kind, round_) in enumerate(steps):
         if kind == "ask":
@@ -145,7 +142,7 @@ def test_only_the_latest_requests_stay_open():
     assert [*debtor.open] == keys[1:]
 
 
-def test_silence_lasts_over_new_questions() -> None:
+def test_silence_lasts_over_new_questions():
     debtor = WorkerRequests()
     debtor.ask((1, 0), 5.0)
     debtor.ask((2, 0), 9.0)

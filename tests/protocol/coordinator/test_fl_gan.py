@@ -1,6 +1,5 @@
 """FL-GAN's coordinator, with workers that behave and workers that do not."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -13,8 +12,6 @@ from p2pgan.protocol.frames import digest_of, split
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Chunk, Hello
 from p2pgan.protocol.timers import DeadlineSettings
 
-StarOf = Callable[..., Any]
-
 LIMITS = {"deadline": DeadlineSettings(first_s=4.0, min_s=1.0), "lost_after_s": 10.0}
 
 
@@ -25,7 +22,7 @@ def mixed_by_round(star: Any) -> dict[int, list[str]]:
     return found
 
 
-def test_everybody_trains_every_round_and_sums_are_in_the_run_s_order(star_of: StarOf) -> None:
+def test_everybody_trains_every_round_and_sums_are_in_the_run_s_order(star_of):
     star = star_of(3, "fl", seed=4)
     star.start()
     star.settle()
@@ -43,7 +40,7 @@ def test_everybody_trains_every_round_and_sums_are_in_the_run_s_order(star_of: S
         assert stopped == {"reason": "finished", "iterations": 6, "rounds": 3}
 
 
-def test_the_last_round_may_be_shorter(star_of: StarOf) -> None:
+def test_the_last_round_may_be_shorter(star_of):
     star = star_of(2, "fl", iterations=5, exchange_every=3)
     star.start()
     star.settle()
@@ -52,7 +49,7 @@ def test_the_last_round_may_be_shorter(star_of: StarOf) -> None:
     assert star.members["w0"].kinds("node_stopped")[0]["iterations"] == 5
 
 
-def test_of_more_than_are_needed_the_last_is_late(star_of: StarOf) -> None:
+def test_of_more_than_are_needed_the_last_is_late(star_of):
     strict = {"coordinator": {"pacing": Pacing(uses_late=False)}}
     rule = {"select": lambda ready, round_: (ready, 2)}
     star = star_of(3, "fl", seed=1, rule=rule, overrides=strict)
@@ -63,7 +60,7 @@ def test_of_more_than_are_needed_the_last_is_late(star_of: StarOf) -> None:
     assert star.coordinator.close.reason == "finished"
 
 
-def test_a_choice_is_of_some(star_of: StarOf) -> None:
+def test_a_choice_is_of_some(star_of):
     chosen: list[int] = []
 
     def select(ready: Any, round_: int) -> Any:
@@ -77,7 +74,7 @@ def test_a_choice_is_of_some(star_of: StarOf) -> None:
     assert mixed_by_round(star) == {1: ["w1"], 2: ["w2"], 3: ["w0"]}
 
 
-def test_a_frozen_worker_costs_the_deadline_and_its_update_is_late(star_of: StarOf) -> None:
+def test_a_frozen_worker_costs_the_deadline_and_its_update_is_late(star_of):
     star = star_of(3, "fl", **LIMITS, alone_s=99.0)
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -93,7 +90,7 @@ def test_a_frozen_worker_costs_the_deadline_and_its_update_is_late(star_of: Star
     assert star.now == 4.0, "it is asked again, and answers"
 
 
-def test_who_stays_silent_is_asked_no_more(star_of: StarOf) -> None:
+def test_who_stays_silent_is_asked_no_more(star_of):
     star = star_of(2, "fl", **LIMITS, iterations=20, wait_s=1.0)
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -110,7 +107,7 @@ def test_who_stays_silent_is_asked_no_more(star_of: StarOf) -> None:
     assert (sent.count("w0"), sent.count("w1")) == (10, 1)
 
 
-def test_a_round_may_take_longer_than_the_first_deadline_and_any_patience(star_of: StarOf) -> None:
+def test_a_round_may_take_longer_than_the_first_deadline_and_any_patience(star_of):
     star = star_of(3, "fl", **LIMITS, alone_s=99.0, seed=1, work_s={do.Train: 50.0})
     star.start()
     star.settle()
@@ -120,14 +117,14 @@ def test_a_round_may_take_longer_than_the_first_deadline_and_any_patience(star_o
     assert not star.coordinator.kinds("peer_suspected")
 
 
-def test_a_worker_that_is_slower_than_the_first_is_waited_for(star_of: StarOf) -> None:
+def test_a_worker_that_is_slower_than_the_first_is_waited_for(star_of):
     star = star_of(2, "fl", **LIMITS, alone_s=99.0, work_s={do.Train: 20.0}, slower={"w1": 3.0})
     star.start()
     star.settle()
     assert mixed_by_round(star) == {r: ["w0", "w1"] for r in (1, 2, 3)}
 
 
-def test_when_all_become_slow_none_of_their_work_is_lost(star_of: StarOf) -> None:
+def test_when_all_become_slow_none_of_their_work_is_lost(star_of):
     """The first that answers is not the whole round, though all were given up."""
     star = star_of(3, "fl", **LIMITS, alone_s=99.0, iterations=20)
     star.start()
@@ -140,7 +137,7 @@ def test_when_all_become_slow_none_of_their_work_is_lost(star_of: StarOf) -> Non
     assert not star.logged("vector_dropped")
 
 
-def test_with_workers_that_hang_it_does_not_wait_for_ever(star_of: StarOf) -> None:
+def test_with_workers_that_hang_it_does_not_wait_for_ever(star_of):
     star = star_of(2, "fl", **LIMITS, alone_s=7.0, iterations=40)
     star.start()
     star.settle(until=lambda: len(star.coordinator.kinds("round_finished")) == 9)
@@ -151,7 +148,7 @@ def test_with_workers_that_hang_it_does_not_wait_for_ever(star_of: StarOf) -> No
     assert star.coordinator.kinds("checkpoint_saved")
 
 
-def test_one_that_was_asked_twice_may_answer_twice(star_of: StarOf) -> None:
+def test_one_that_was_asked_twice_may_answer_twice(star_of):
     star = star_of(1, "fl", **LIMITS, iterations=2)
     star.start()
     star.settle(until=lambda: star.members["w0"].phase == "training")
@@ -173,7 +170,7 @@ def test_one_that_was_asked_twice_may_answer_twice(star_of: StarOf) -> None:
     assert link.faults == 0
 
 
-def test_a_round_that_nobody_answers_is_played_again(star_of: StarOf) -> None:
+def test_a_round_that_nobody_answers_is_played_again(star_of):
     star = star_of(1, "fl", **LIMITS)
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -185,7 +182,7 @@ def test_a_round_that_nobody_answers_is_played_again(star_of: StarOf) -> None:
     assert set(mixed_by_round(star)) == {1, 2, 3}
 
 
-def test_who_joins_late_takes_part_in_the_next_round(star_of: StarOf) -> None:
+def test_who_joins_late_takes_part_in_the_next_round(star_of):
     star = star_of(3, "fl", wait_s=1.0, iterations=8)
     star.start("coordinator", "w0", "w1")
     star.settle(until=lambda: star.coordinator.kinds("round_finished") != [])
@@ -196,7 +193,7 @@ def test_who_joins_late_takes_part_in_the_next_round(star_of: StarOf) -> None:
     assert mixed_by_round(star)[4] == ["w0", "w1", "w2"]
 
 
-def test_a_model_of_another_size_is_refused_on_both_sides(star_of: StarOf) -> None:
+def test_a_model_of_another_size_is_refused_on_both_sides(star_of):
     star = star_of(2, "fl", overrides={"w1": {"system": FlGan(model_bytes=28)}}, **LIMITS)
     star.start()
     star.settle()
@@ -208,7 +205,7 @@ def test_a_model_of_another_size_is_refused_on_both_sides(star_of: StarOf) -> No
     assert ("coordinator", "size") in theirs
 
 
-def test_another_architecture_is_refused_on_both_sides(star_of: StarOf) -> None:
+def test_another_architecture_is_refused_on_both_sides(star_of):
     star = star_of(2, "fl", overrides={"w1": {"architecture": "other"}}, wait_s=1.0)
     star.start()
     star.settle()
@@ -220,7 +217,7 @@ def test_another_architecture_is_refused_on_both_sides(star_of: StarOf) -> None:
 
 
 @pytest.mark.parametrize("graceful", [True, False])
-def test_a_coordinator_goes_on_from_its_checkpoint(star_of: StarOf, graceful: bool) -> None:
+def test_a_coordinator_goes_on_from_its_checkpoint(star_of, graceful):
     star = star_of(2, "fl", iterations=8)
     star.start()
     star.settle(until=lambda: len(star.coordinator.kinds("round_finished")) == 2)
@@ -242,7 +239,7 @@ def test_a_coordinator_goes_on_from_its_checkpoint(star_of: StarOf, graceful: bo
     assert all(star.members[name].close.reason == "finished" for name in star.names)
 
 
-def test_a_finished_run_that_is_resumed_has_nothing_to_do(star_of: StarOf) -> None:
+def test_a_finished_run_that_is_resumed_has_nothing_to_do(star_of):
     star = star_of(1, "fl")
     star.start()
     star.settle()
@@ -254,7 +251,7 @@ def test_a_finished_run_that_is_resumed_has_nothing_to_do(star_of: StarOf) -> No
     assert star.coordinator.close.reason == "finished"
 
 
-def test_weights_must_be_of_the_updates(star_of: StarOf) -> None:
+def test_weights_must_be_of_the_updates(star_of):
     star = star_of(1, "fl")
     star.start()
     star.settle(until=lambda: isinstance(star.coordinator.work, do.Average))
@@ -267,7 +264,7 @@ def round_of(star: Any) -> int:
     return 1 + int(star.coordinator.machine.statistics().round)
 
 
-def test_what_comes_twice_is_no_answer_and_no_new_call(star_of: StarOf) -> None:
+def test_what_comes_twice_is_no_answer_and_no_new_call(star_of):
     """A hello that was said again, or an update of the last round: the answer is still waited for,
     and nobody takes the worker's silence for its end."""
     star = star_of(2, "fl", iterations=6)
@@ -327,7 +324,7 @@ def model_for(star: Any, round_: int, counter: int = 900, **choices: Any) -> ev.
 
 
 @pytest.fixture
-def star(star_of: StarOf) -> Any:
+def star(star_of):
     """One worker, which trains."""
     made = star_of(1, "fl")
     made.start()
@@ -335,7 +332,7 @@ def star(star_of: StarOf) -> Any:
     return made
 
 
-def test_a_newer_model_ends_the_training(star: Any) -> None:
+def test_a_newer_model_ends_the_training(star):
     worker = star.members["w0"]
     star.tell("w0", model_for(star, 2))
     assert worker.stopped_training
@@ -347,7 +344,7 @@ def test_a_newer_model_ends_the_training(star: Any) -> None:
     assert worker.phase == "training"
 
 
-def test_of_two_newer_models_the_last_is_taken(star: Any) -> None:
+def test_of_two_newer_models_the_last_is_taken(star):
     worker = star.members["w0"]
     star.tell("w0", model_for(star, 2))
     star.tell("w0", model_for(star, 3, 901))
@@ -356,7 +353,7 @@ def test_of_two_newer_models_the_last_is_taken(star: Any) -> None:
     assert worker.work.arrival.round == 3
 
 
-def test_what_a_former_coordinator_asked_for_is_not_sent(star: Any) -> None:
+def test_what_a_former_coordinator_asked_for_is_not_sent(star):
     worker, before = star.members["w0"], star.coordinator
     star.kill("coordinator")
     star.take(("work", "w0"))
@@ -369,7 +366,7 @@ def test_what_a_former_coordinator_asked_for_is_not_sent(star: Any) -> None:
     assert worker.close.reason == "finished"
 
 
-def test_a_training_cut_short_for_a_model_that_is_void_sends_nothing(star: Any) -> None:
+def test_a_training_cut_short_for_a_model_that_is_void_sends_nothing(star):
     worker = star.members["w0"]
     star.tell("w0", model_for(star, 2))
     star.kill("coordinator")
@@ -391,21 +388,21 @@ def test_a_training_cut_short_for_a_model_that_is_void_sends_nothing(star: Any) 
         ({"origin": "w0"}, "origin"),
     ],
 )
-def test_it_takes_models_of_the_run_only(star: Any, choices: dict[str, Any], reason: str) -> None:
+def test_it_takes_models_of_the_run_only(star, choices, reason):
     link = star.members["w0"].machine._neighborhood.links["coordinator"]
     star.tell("w0", model_for(star, **{"round_": 1, **choices}))
     assert star.members["w0"].kinds("vector_dropped")[-1]["reason"] == reason
     assert link.faults == 1
 
 
-def test_a_shell_that_trains_too_little_or_too_much_is_told(star: Any) -> None:
+def test_a_shell_that_trains_too_little_or_too_much_is_told(star):
     machine = star.members["w0"].machine
     for iterations in (1, 3):
         with pytest.raises(LocalProtocolError):
             machine.handle(ev.TrainingDone(iterations=iterations), 0.0)
 
 
-def test_an_update_has_the_size_that_was_agreed_on(star: Any) -> None:
+def test_an_update_has_the_size_that_was_agreed_on(star):
     star.take(("work", "w0"))
     with pytest.raises(LocalProtocolError):
         star.members["w0"].machine.handle(ev.Packed(data=b"1234"), 0.0)
@@ -419,8 +416,8 @@ def test_an_update_has_the_size_that_was_agreed_on(star: Any) -> None:
     ],
 )
 def test_a_late_update_is_averaged_unless_its_worker_has_sent_a_current_one(
-    star_of: StarOf, asked_next: list[str], averaged: list[Any], dropped: list[Any]
-) -> None:
+    star_of, asked_next, averaged, dropped
+):
     def select(ready: Any, round_: int) -> Any:
         return (ready, 1) if round_ == 1 else (asked_next, len(asked_next))
 

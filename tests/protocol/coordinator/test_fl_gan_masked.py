@@ -12,8 +12,6 @@ from p2pgan.protocol.frames import VectorError, split
 from p2pgan.protocol.timers import DeadlineSettings
 from p2pgan.protocol.vectors.exchanges import Parcel
 
-StarOf = Callable[..., Any]
-
 LIMITS = {"deadline": DeadlineSettings(first_s=4.0, min_s=1.0), "lost_after_s": 10.0}
 
 
@@ -29,7 +27,7 @@ def asks(star: Any, slot: int) -> Callable[[], bool]:
 
 @pytest.mark.always
 @pytest.mark.parametrize("seed", range(4))
-def test_every_round_has_its_sum(masked_star_of: StarOf, seed: int) -> None:
+def test_every_round_has_its_sum(masked_star_of, seed):
     star = masked_star_of(4, seed=seed)
     star.start()
     star.settle()
@@ -45,9 +43,7 @@ def test_every_round_has_its_sum(masked_star_of: StarOf, seed: int) -> None:
 
 @pytest.mark.parametrize("slot", [0, 1, 2, 3])
 @pytest.mark.parametrize("seed", range(3))
-def test_a_worker_that_dies_in_any_question_spoils_nothing(
-    masked_star_of: StarOf, slot: int, seed: int
-) -> None:
+def test_a_worker_that_dies_in_any_question_spoils_nothing(masked_star_of, slot, seed):
     """Its update counts if it has come, and the others' sum is right."""
     star = masked_star_of(4, seed=seed, alone_s=99.0)
     star.start()
@@ -62,7 +58,7 @@ def test_a_worker_that_dies_in_any_question_spoils_nothing(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("slot", [1, 2, 3])
-def test_a_worker_that_hangs_costs_the_deadline(masked_star_of: StarOf, slot: int) -> None:
+def test_a_worker_that_hangs_costs_the_deadline(masked_star_of, slot):
     star = masked_star_of(4, **LIMITS, alone_s=99.0)
     star.start()
     star.settle(until=asks(star, slot))
@@ -79,7 +75,7 @@ def test_a_worker_that_hangs_costs_the_deadline(masked_star_of: StarOf, slot: in
 
 @pytest.mark.slow
 @pytest.mark.parametrize("slot", [1, 2, 3])
-def test_a_round_with_too_few_left_is_played_again(masked_star_of: StarOf, slot: int) -> None:
+def test_a_round_with_too_few_left_is_played_again(masked_star_of, slot):
     star = masked_star_of(4, alone_s=99.0)
     star.start()
     star.settle(until=asks(star, slot))
@@ -98,7 +94,7 @@ def test_a_round_with_too_few_left_is_played_again(masked_star_of: StarOf, slot:
     assert failed["round"] == 1
 
 
-def test_with_too_few_workers_it_saves_and_ends(masked_star_of: StarOf) -> None:
+def test_with_too_few_workers_it_saves_and_ends(masked_star_of):
     star = masked_star_of(4, alone_s=7.0, wait_s=1.0)
     star.start()
     star.settle(until=lambda: len(star.sums) == 1)
@@ -111,7 +107,7 @@ def test_with_too_few_workers_it_saves_and_ends(masked_star_of: StarOf) -> None:
     assert len(star.sums) == 1
 
 
-def test_of_more_than_are_needed_the_late_send_no_update(masked_star_of: StarOf) -> None:
+def test_of_more_than_are_needed_the_late_send_no_update(masked_star_of):
     star = masked_star_of(5, most=3, seed=2, rule={"select": lambda ready, round_: (ready, 3)})
     star.start()
     star.settle()
@@ -122,9 +118,7 @@ def test_of_more_than_are_needed_the_late_send_no_update(masked_star_of: StarOf)
     assert len(sent) == 9
 
 
-def test_the_deadline_follows_trainings_and_not_what_is_said_about_masks(
-    masked_star_of: StarOf,
-) -> None:
+def test_the_deadline_follows_trainings_and_not_what_is_said_about_masks(masked_star_of):
     star = masked_star_of(3, **LIMITS, alone_s=999.0, work_s={do.Train: 50.0})
     star.start()
     star.settle()
@@ -133,7 +127,7 @@ def test_the_deadline_follows_trainings_and_not_what_is_said_about_masks(
     assert star.coordinator.machine._deadline.limit_s >= 75.0
 
 
-def test_slow_workers_are_waited_for_where_the_others_are_too_few(masked_star_of: StarOf) -> None:
+def test_slow_workers_are_waited_for_where_the_others_are_too_few(masked_star_of):
     star = masked_star_of(
         3, **LIMITS, alone_s=999.0, iterations=8, work_s={do.Train: 2.0}, slower={"w2": 1.0}
     )
@@ -145,7 +139,7 @@ def test_slow_workers_are_waited_for_where_the_others_are_too_few(masked_star_of
     assert not star.logged("sum_failed")
 
 
-def test_who_has_diverged_is_left_out(masked_star_of: StarOf) -> None:
+def test_who_has_diverged_is_left_out(masked_star_of):
     star = masked_star_of(4)
     star.diverged.add("w1")
     star.start()
@@ -157,7 +151,7 @@ def test_who_has_diverged_is_left_out(masked_star_of: StarOf) -> None:
 
 
 @pytest.mark.parametrize("slot", [1, 3])
-def test_it_can_be_stopped_amid_a_round_and_goes_on(masked_star_of: StarOf, slot: int) -> None:
+def test_it_can_be_stopped_amid_a_round_and_goes_on(masked_star_of, slot):
     star = masked_star_of(3)
     star.start()
     star.settle(until=lambda: len(star.sums) == 1)
@@ -183,9 +177,7 @@ def test_it_can_be_stopped_amid_a_round_and_goes_on(masked_star_of: StarOf, slot
         (3, {"purpose": "shares", "slot": 7}),
     ],
 )
-def test_what_was_not_asked_for_is_refused(
-    masked_star_of: StarOf, slot: int, change: dict[str, Any]
-) -> None:
+def test_what_was_not_asked_for_is_refused(masked_star_of, slot, change):
     star = masked_star_of(3)
     star.start()
     star.settle(until=asks(star, slot))
@@ -212,7 +204,7 @@ def _send(machine: Any, worker: str, slot: int, data: bytes) -> Any:
     return machine._core.take()
 
 
-def test_a_question_during_a_training_is_refused(masked_star_of: StarOf) -> None:
+def test_a_question_during_a_training_is_refused(masked_star_of):
     star = masked_star_of(3, work_s={do.Train: 1.0})
     star.start()
     star.settle(until=lambda: star.members["w0"].phase == "training")
@@ -224,7 +216,7 @@ def test_a_question_during_a_training_is_refused(masked_star_of: StarOf) -> None
     assert [round_ for round_, _ in star.sums] == [1, 2, 3]
 
 
-def test_a_worker_that_was_asked_wrongly_says_why_and_nothing_more(masked_star_of: StarOf) -> None:
+def test_a_worker_that_was_asked_wrongly_says_why_and_nothing_more(masked_star_of):
     """The round goes on without it."""
     star = masked_star_of(4, alone_s=99.0)
     star.start()
@@ -240,7 +232,7 @@ def test_a_worker_that_was_asked_wrongly_says_why_and_nothing_more(masked_star_o
     assert star.sums[-1] == (3, 10)
 
 
-def test_clipped_values_are_told_at_home_and_nowhere_else(masked_star_of: StarOf) -> None:
+def test_clipped_values_are_told_at_home_and_nowhere_else(masked_star_of):
     star = masked_star_of(3)
     star.start()
     w0 = star.members["w0"]
@@ -254,7 +246,7 @@ def test_clipped_values_are_told_at_home_and_nowhere_else(masked_star_of: StarOf
 
 
 @pytest.mark.parametrize("size", [0, 28, 36])
-def test_a_masked_update_has_the_size_of_a_model(masked_star_of: StarOf, size: int) -> None:
+def test_a_masked_update_has_the_size_of_a_model(masked_star_of, size):
     star = masked_star_of(3)
     star.start()
     w0 = star.members["w0"]
@@ -263,7 +255,7 @@ def test_a_masked_update_has_the_size_of_a_model(masked_star_of: StarOf, size: i
         w0.machine.handle(ev.Packed(data=bytes(size)), star.now)
 
 
-def test_questions_come_from_the_coordinator_alone(masked_star_of: StarOf) -> None:
+def test_questions_come_from_the_coordinator_alone(masked_star_of):
     star = masked_star_of(3)
     star.start()
     star.settle(until=lambda: star.members["w0"].phase == "training")
@@ -278,7 +270,7 @@ def test_questions_come_from_the_coordinator_alone(masked_star_of: StarOf) -> No
         machine.admit(links["w1"], chunk)
 
 
-def test_a_new_coordinator_finds_no_answers_to_the_old_one(masked_star_of: StarOf) -> None:
+def test_a_new_coordinator_finds_no_answers_to_the_old_one(masked_star_of):
     star = masked_star_of(3)
     star.start()
     star.settle(until=lambda: len(star.sums) == 1)

@@ -1,6 +1,5 @@
 """MD-GAN's coordinator, with workers that behave and workers that do not."""
 
-from collections.abc import Callable
 from typing import Any
 
 import numpy as np
@@ -14,8 +13,6 @@ from p2pgan.protocol.frames import split
 from p2pgan.protocol.messages import Holding
 from p2pgan.protocol.timers import DeadlineSettings
 
-StarOf = Callable[..., Any]
-
 LIMITS = {"deadline": DeadlineSettings(first_s=4.0, min_s=1.0), "lost_after_s": 10.0}
 STAY = {"moved": None}
 
@@ -28,14 +25,14 @@ def moves_of(star: Any, node: str | None = None) -> list[dict[str, Any]]:
     ]
 
 
-def test_the_generator_learns_from_all_in_order_of_slots(star_of: StarOf) -> None:
+def test_the_generator_learns_from_all_in_order_of_slots(star_of):
     star = star_of(3, "sync", seed=3)
     star.start()
     star.settle()
     assert star.coordinator.learned == [(t, (0, 1, 2)) for t in range(1, 7)]
 
 
-def test_asynchronously_it_learns_from_one_at_a_time(star_of: StarOf) -> None:
+def test_asynchronously_it_learns_from_one_at_a_time(star_of):
     star = star_of(3, "async", seed=3, rule=STAY)
     star.start()
     star.settle()
@@ -52,9 +49,7 @@ def test_asynchronously_it_learns_from_one_at_a_time(star_of: StarOf) -> None:
 
 @pytest.mark.parametrize("system", ["sync", "async"])
 @pytest.mark.parametrize(("workers", "slots"), [(3, 3), (5, 3)])
-def test_discriminators_move_from_worker_to_worker(
-    star_of: StarOf, system: str, workers: int, slots: int
-) -> None:
+def test_discriminators_move_from_worker_to_worker(star_of, system, workers, slots):
     star = star_of(workers, system, slots=slots, iterations=20, seed=1)
     star.start()
     star.settle()
@@ -66,7 +61,7 @@ def test_discriminators_move_from_worker_to_worker(
     assert {*made} == {*range(slots)}
 
 
-def test_moves_in_a_ring_do_not_wait_for_each_other(star_of: StarOf) -> None:
+def test_moves_in_a_ring_do_not_wait_for_each_other(star_of):
     def ring(places: Any, workers: Any) -> Any:
         return {slot: workers[(slot + workers.index(places[0]) + 1) % 3] for slot in places}
 
@@ -78,7 +73,7 @@ def test_moves_in_a_ring_do_not_wait_for_each_other(star_of: StarOf) -> None:
     assert star.now == 0
 
 
-def test_a_frozen_worker_costs_the_deadline_once_and_then_nothing(star_of: StarOf) -> None:
+def test_a_frozen_worker_costs_the_deadline_once_and_then_nothing(star_of):
     strict = {"coordinator": {"pacing": Pacing(uses_late=False)}}
     star = star_of(3, "sync", **LIMITS, iterations=30, exchange_every=30, overrides=strict)
     star.start()
@@ -97,7 +92,7 @@ def test_a_frozen_worker_costs_the_deadline_once_and_then_nothing(star_of: StarO
     assert star.coordinator.kinds("peer_suspected") == [{"peer": "w1"}]
 
 
-def test_one_that_is_silent_for_long_is_replaced_and_starts_anew(star_of: StarOf) -> None:
+def test_one_that_is_silent_for_long_is_replaced_and_starts_anew(star_of):
     star = star_of(3, "sync", slots=2, **LIMITS, iterations=40, exchange_every=40)
     star.start()
     star.settle(until=lambda: len(star.coordinator.learned) == 5)
@@ -120,9 +115,7 @@ def test_one_that_is_silent_for_long_is_replaced_and_starts_anew(star_of: StarOf
 
 
 @pytest.mark.parametrize("system", ["sync", "async"])
-def test_an_iteration_may_take_longer_than_the_first_deadline_and_any_patience(
-    star_of: StarOf, system: str
-) -> None:
+def test_an_iteration_may_take_longer_than_the_first_deadline_and_any_patience(star_of, system):
     star = star_of(3, system, **LIMITS, alone_s=99.0, seed=1, work_s={do.Criticise: 50.0})
     star.start()
     star.settle()
@@ -135,7 +128,7 @@ def test_an_iteration_may_take_longer_than_the_first_deadline_and_any_patience(
 
 
 @pytest.mark.parametrize("system", ["sync", "async"])
-def test_with_workers_that_hang_it_does_not_wait_for_ever(star_of: StarOf, system: str) -> None:
+def test_with_workers_that_hang_it_does_not_wait_for_ever(star_of, system):
     star = star_of(2, system, **LIMITS, alone_s=7.0, iterations=40, rule=STAY)
     star.start()
     star.settle(until=lambda: len(star.coordinator.learned) == 20)
@@ -146,7 +139,7 @@ def test_with_workers_that_hang_it_does_not_wait_for_ever(star_of: StarOf, syste
     assert star.coordinator.kinds("checkpoint_saved")
 
 
-def test_what_was_lost_with_a_coordinator_is_copied_from_a_live_one(star_of: StarOf) -> None:
+def test_what_was_lost_with_a_coordinator_is_copied_from_a_live_one(star_of):
     star = star_of(3, "sync", seed=3, iterations=12, alone_s=500.0, rule=STAY)
     star.start()
     star.settle(until=lambda: len(star.coordinator.states) == 2)
@@ -162,7 +155,7 @@ def test_what_was_lost_with_a_coordinator_is_copied_from_a_live_one(star_of: Sta
     assert star.members["w1"].slot == 1
 
 
-def test_a_dead_worker_is_replaced_where_one_is_idle(star_of: StarOf) -> None:
+def test_a_dead_worker_is_replaced_where_one_is_idle(star_of):
     star = star_of(4, "sync", slots=3, iterations=30, exchange_every=30)
     star.start()
     star.settle(until=lambda: len(star.coordinator.learned) == 3)
@@ -174,7 +167,7 @@ def test_a_dead_worker_is_replaced_where_one_is_idle(star_of: StarOf) -> None:
     assert star.now == 0, "a broken link is no wait"
 
 
-def test_without_an_idle_one_the_others_go_on(star_of: StarOf) -> None:
+def test_without_an_idle_one_the_others_go_on(star_of):
     star = star_of(3, "sync", iterations=9)
     star.start()
     star.settle(until=lambda: len(star.coordinator.learned) == 3)
@@ -185,7 +178,7 @@ def test_without_an_idle_one_the_others_go_on(star_of: StarOf) -> None:
     assert len(star.coordinator.learned[-1][1]) == 2
 
 
-def test_who_joins_or_returns_gets_the_lost_one(star_of: StarOf) -> None:
+def test_who_joins_or_returns_gets_the_lost_one(star_of):
     star = star_of(3, "sync", wait_s=1.0, iterations=30, exchange_every=30)
     star.start("coordinator", "w0", "w1")
     star.settle(until=lambda: len(star.coordinator.learned) == 2)
@@ -200,7 +193,7 @@ def test_who_joins_or_returns_gets_the_lost_one(star_of: StarOf) -> None:
     assert star.coordinator.learned[-1][1] == (0, 1, 2)
 
 
-def test_without_any_copy_a_discriminator_begins_anew(star_of: StarOf) -> None:
+def test_without_any_copy_a_discriminator_begins_anew(star_of):
     star = star_of(2, "sync", slots=1, iterations=9, exchange_every=9)
     star.start()
     star.settle(until=lambda: len(star.coordinator.learned) == 3)
@@ -211,7 +204,7 @@ def test_without_any_copy_a_discriminator_begins_anew(star_of: StarOf) -> None:
     assert not star.logged("vector_sent")
 
 
-def test_without_anybody_it_saves_and_says_so(star_of: StarOf) -> None:
+def test_without_anybody_it_saves_and_says_so(star_of):
     star = star_of(1, "sync", alone_s=7.0)
     star.start()
     star.settle(until=lambda: len(star.coordinator.learned) == 1)
@@ -223,7 +216,7 @@ def test_without_anybody_it_saves_and_says_so(star_of: StarOf) -> None:
     assert star.coordinator.kinds("checkpoint_saved")
 
 
-def test_a_move_that_is_late_is_left_alone(star_of: StarOf) -> None:
+def test_a_move_that_is_late_is_left_alone(star_of):
     work_s = {do.Criticise: 0.5}
     rule = {"moved": rotated}
     star = star_of(3, "sync", **LIMITS, iterations=40, exchange_every=20, rule=rule, work_s=work_s)
@@ -240,7 +233,7 @@ def test_a_move_that_is_late_is_left_alone(star_of: StarOf) -> None:
     assert learned[-1] == (0, 1, 2)
 
 
-def test_a_late_move_does_not_hide_the_deadline_of_the_next(star_of: StarOf) -> None:
+def test_a_late_move_does_not_hide_the_deadline_of_the_next(star_of):
     work_s = {do.Criticise: 0.5}
     rule = {"moved": rotated}
     star = star_of(5, "sync", **LIMITS, iterations=40, exchange_every=2, rule=rule, work_s=work_s)
@@ -254,7 +247,7 @@ def test_a_late_move_does_not_hide_the_deadline_of_the_next(star_of: StarOf) -> 
     assert star.now == began_s + 1.0, "moves usually take no time, and then this is the deadline"
 
 
-def test_a_discriminator_that_does_not_arrive_is_lost_at_last(star_of: StarOf) -> None:
+def test_a_discriminator_that_does_not_arrive_is_lost_at_last(star_of):
     def swap(places: Any, workers: Any) -> Any:
         return {0: places[1], 1: places[0]} if len(places) == 2 else dict(places)
 
@@ -271,7 +264,7 @@ def test_a_discriminator_that_does_not_arrive_is_lost_at_last(star_of: StarOf) -
     assert star.coordinator.learned[-1][1] == (0, 1), "both are there again"
 
 
-def test_feedback_that_cannot_be_used_is_refused_and_the_run_goes_on(star_of: StarOf) -> None:
+def test_feedback_that_cannot_be_used_is_refused_and_the_run_goes_on(star_of):
     star = star_of(3, "sync", iterations=4, exchange_every=4)
     star.feedback["w1"] = np.array([1, np.nan, 0], np.float32).tobytes()
     star.start()
@@ -287,7 +280,7 @@ def test_feedback_that_cannot_be_used_is_refused_and_the_run_goes_on(star_of: St
     assert star.now == 0, "nobody waits for it"
 
 
-def test_who_makes_too_many_faults_is_lost(star_of: StarOf) -> None:
+def test_who_makes_too_many_faults_is_lost(star_of):
     star = star_of(3, "sync", slots=2, iterations=30, exchange_every=30)
     star.feedback["w1"] = np.array([1, np.inf, 0], np.float32).tobytes()
     star.start()
@@ -297,7 +290,7 @@ def test_who_makes_too_many_faults_is_lost(star_of: StarOf) -> None:
     assert {"peer": "w1", "reason": "faults", "by": "us"} in star.coordinator.kinds("peer_refused")
 
 
-def test_feedback_that_nobody_asked_for_is_a_fault(star_of: StarOf) -> None:
+def test_feedback_that_nobody_asked_for_is_a_fault(star_of):
     star = star_of(2, "sync")
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -320,7 +313,7 @@ def test_feedback_that_nobody_asked_for_is_a_fault(star_of: StarOf) -> None:
     assert [f["reason"] for f in told] == ["unasked"] * 3
 
 
-def test_an_unknown_discriminator_is_a_fault(star_of: StarOf) -> None:
+def test_an_unknown_discriminator_is_a_fault(star_of):
     star = star_of(2, "sync")
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -332,9 +325,7 @@ def test_an_unknown_discriminator_is_a_fault(star_of: StarOf) -> None:
 
 @pytest.mark.parametrize("graceful", [True, False])
 @pytest.mark.parametrize("system", ["sync", "async"])
-def test_a_coordinator_goes_on_from_its_checkpoint(
-    star_of: StarOf, system: str, graceful: bool
-) -> None:
+def test_a_coordinator_goes_on_from_its_checkpoint(star_of, system, graceful):
     star = star_of(3, system, iterations=8, rule=STAY)
     star.start()
     star.settle(until=lambda: len(star.coordinator.kinds("checkpoint_saved")) == 2)
@@ -361,9 +352,7 @@ def rotated(places: Any, workers: Any) -> dict[int, str]:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_no_discriminator_is_lost_by_a_restart_of_the_coordinator(
-    star_of: StarOf, seed: int
-) -> None:
+def test_no_discriminator_is_lost_by_a_restart_of_the_coordinator(star_of, seed):
     star = star_of(3, "sync", seed=seed, iterations=12, alone_s=500.0, rule={"moved": rotated})
     star.start()
     star.settle(until=lambda: len(star.coordinator.states) == 2)
@@ -381,7 +370,7 @@ def test_no_discriminator_is_lost_by_a_restart_of_the_coordinator(
     assert after == before
 
 
-def test_where_all_were_started_again_places_are_those_of_the_checkpoint(star_of: StarOf) -> None:
+def test_where_all_were_started_again_places_are_those_of_the_checkpoint(star_of):
     star = star_of(3, "sync", slots=2, iterations=8, seed=2)
     star.start()
     star.settle(until=lambda: len(star.coordinator.kinds("checkpoint_saved")) == 2)
@@ -400,7 +389,7 @@ def test_where_all_were_started_again_places_are_those_of_the_checkpoint(star_of
     assert {star.members[name].slot: name for name in places.values()} == places
 
 
-def test_batches_must_be_as_many_as_were_asked_for(star_of: StarOf) -> None:
+def test_batches_must_be_as_many_as_were_asked_for(star_of):
     star = star_of(2, "sync")
     star.start()
     star.settle(until=lambda: isinstance(star.coordinator.work, do.Generate))

@@ -1,6 +1,5 @@
 """MD-GAN's worker."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -11,8 +10,6 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.md_gan_worker import MAX_ORDERS
 from p2pgan.protocol.frames import decode, split
 from p2pgan.protocol.messages import Assign, Expect, Holding, Message, Move, Release
-
-StarOf = Callable[..., Any]
 
 
 def link_of(star: Any, peer: str) -> Any:
@@ -53,7 +50,7 @@ def reports(star: Any) -> list[int | None]:
 
 
 @pytest.fixture
-def star(star_of: StarOf) -> Any:
+def star(star_of):
     """Three workers with two discriminators; w0 waits for batches, and w1 to w2 know it."""
     made = star_of(3, "sync", slots=2)
     made.start()
@@ -74,7 +71,7 @@ def moves_left(star: Any) -> list[Any]:
     return steps
 
 
-def test_it_sends_its_own_away_before_it_takes_another(star: Any) -> None:
+def test_it_sends_its_own_away_before_it_takes_another(star):
     worker = star.members["w0"]
     star.tell("w0", move_from(star, "w1"))
     assert worker.phase == "waiting", "nobody has said that it is to be taken"
@@ -89,13 +86,13 @@ def test_it_sends_its_own_away_before_it_takes_another(star: Any) -> None:
     assert reports(star) == [None, None, 1], "sent, expecting, there"
 
 
-def test_a_copy_is_kept(star: Any) -> None:
+def test_a_copy_is_kept(star):
     order(star, Move(clock=1, slot=1, to="w2", keep=True, round=0, order=90))
     star.take(("work", "w0"))
     assert reports(star) == [0]
 
 
-def test_it_keeps_what_it_cannot_send(star: Any) -> None:
+def test_it_keeps_what_it_cannot_send(star):
     star.take(("down", "w0", "w1"))
     order(star, Move(clock=1, slot=0, to="w1", keep=False, round=1, order=90))
     order(star, Expect(clock=1, slot=1, sender="w1", round=1, order=91))
@@ -104,7 +101,7 @@ def test_it_keeps_what_it_cannot_send(star: Any) -> None:
     assert star.members["w0"].phase == "waiting", "it has no room for another"
 
 
-def test_it_keeps_what_it_is_packing_when_the_coordinator_has_gone(star: Any) -> None:
+def test_it_keeps_what_it_is_packing_when_the_coordinator_has_gone(star):
     order(star, Move(clock=1, slot=0, to="w1", keep=False, round=1, order=90))
     assert isinstance(star.members["w0"].work, do.Pack)
     star.take(("down", "w0", "coordinator"))
@@ -115,7 +112,7 @@ def test_it_keeps_what_it_is_packing_when_the_coordinator_has_gone(star: Any) ->
     assert reports(star) == [0]
 
 
-def test_batches_and_moves_never_meet(star: Any) -> None:
+def test_batches_and_moves_never_meet(star):
     worker = star.members["w0"]
     star.tell("w0", vector_from(star, "coordinator", 24))
     assert isinstance(worker.work, do.Criticise)
@@ -129,14 +126,14 @@ def test_batches_and_moves_never_meet(star: Any) -> None:
     assert worker.phase == "waiting", "batches for a discriminator that has gone"
 
 
-def test_what_is_released_is_forgotten(star: Any) -> None:
+def test_what_is_released_is_forgotten(star):
     order(star, Release(clock=1, order=90))
     assert reports(star) == [None]
     star.tell("w0", vector_from(star, "coordinator", 24))
     assert star.members["w0"].kinds("vector_dropped")[-1]["reason"] == "slot"
 
 
-def test_a_stale_discriminator_is_dropped(star: Any) -> None:
+def test_a_stale_discriminator_is_dropped(star):
     order(star, Release(clock=1, order=90))
     star.tell("w0", move_from(star, "w1", round=1))
     order(star, Expect(clock=1, slot=1, sender="w2", round=3, order=91))
@@ -148,7 +145,7 @@ def test_a_stale_discriminator_is_dropped(star: Any) -> None:
     assert isinstance(worker.work, do.TakeDiscriminator)
 
 
-def test_a_second_batch_at_once_is_too_much(star: Any) -> None:
+def test_a_second_batch_at_once_is_too_much(star):
     for counter in (901, 902, 903):
         star.tell("w0", vector_from(star, "coordinator", 24, counter))
     assert [f["reason"] for f in star.members["w0"].kinds("vector_dropped")] == ["busy"]
@@ -169,9 +166,7 @@ def test_a_second_batch_at_once_is_too_much(star: Any) -> None:
         ("w1", 12, {"purpose": "move", "nets": ("G",)}, "nets"),
     ],
 )
-def test_other_vectors_are_faults(
-    star: Any, peer: str, size: int, choices: dict[str, Any], reason: str
-) -> None:
+def test_other_vectors_are_faults(star, peer, size, choices, reason):
     star.tell("w0", vector_from(star, peer, size, **choices))
     assert star.members["w0"].kinds("vector_dropped")[-1]["reason"] == reason
     assert link_of(star, peer).faults == 1
@@ -188,20 +183,20 @@ def test_other_vectors_are_faults(
         ("coordinator", Expect(clock=1, slot=0, sender="w0", round=1, order=1)),
     ],
 )
-def test_other_orders_are_faults(star: Any, sender: str, message: Message) -> None:
+def test_other_orders_are_faults(star, sender, message):
     order(star, message, sender)
     assert link_of(star, sender).faults == 1
     assert star.members["w0"].phase == "waiting"
 
 
-def test_orders_that_wait_are_bounded(star: Any) -> None:
+def test_orders_that_wait_are_bounded(star):
     order(star, Assign(clock=1, slot=0, order=90))
     for number in range(MAX_ORDERS + 3):
         order(star, Release(clock=1, order=91 + number))
     assert link_of(star, "coordinator").faults == 3
 
 
-def test_a_round_is_recorded_with_its_mean_losses(star_of: StarOf) -> None:
+def test_a_round_is_recorded_with_its_mean_losses(star_of):
     star = star_of(2, "sync", iterations=5)
     star.start()
     star.settle()
@@ -211,7 +206,7 @@ def test_a_round_is_recorded_with_its_mean_losses(star_of: StarOf) -> None:
         assert [(f["loss_d"], f["loss_g"]) for f in rounds] == [(2.0, 1.0)] * 3
 
 
-def test_what_is_sent_has_the_size_that_was_agreed_on(star: Any) -> None:
+def test_what_is_sent_has_the_size_that_was_agreed_on(star):
     star.tell("w0", vector_from(star, "coordinator", 24))
     with pytest.raises(LocalProtocolError):
         star.members["w0"].machine.handle(

@@ -1,6 +1,5 @@
 """Workers that come while the run is on."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -9,8 +8,6 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator import roster
 from p2pgan.protocol.messages import Inquire, Invitation, Refuse, Rumors
-
-StarOf = Callable[..., Any]
 
 OPEN: dict[str, Any] = {"arrivals": {}}
 BUSY = {do.Criticise: 0.2, do.Train: 0.2}
@@ -36,7 +33,7 @@ def asked(star: Any, node: str = "coordinator") -> Any:
     return answer
 
 
-def test_who_comes_takes_part_in_the_next_round(star_of: StarOf) -> None:
+def test_who_comes_takes_part_in_the_next_round(star_of):
     star = star_of(2, "fl", **LONG)
     star.start()
     star.settle(until=lambda: len(star.coordinator.kinds("round_finished")) == 3)
@@ -53,9 +50,7 @@ def test_who_comes_takes_part_in_the_next_round(star_of: StarOf) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("system", ["sync", "async"])
-def test_with_who_comes_there_is_a_discriminator_more(
-    star_of: StarOf, system: str, seed: int
-) -> None:
+def test_with_who_comes_there_is_a_discriminator_more(star_of, system, seed):
     """It begins as a copy of a live one, and moves from then on as the others do."""
     star = star_of(3, system, **LONG, seed=seed)
     star.start()
@@ -73,7 +68,7 @@ def test_with_who_comes_there_is_a_discriminator_more(
     assert star.now <= 61 * 0.2 + 0.01, "nobody waits"
 
 
-def test_where_their_number_is_set_who_comes_gets_its_turn(star_of: StarOf) -> None:
+def test_where_their_number_is_set_who_comes_gets_its_turn(star_of):
     star = star_of(3, "sync", slots=2, **LONG)
     star.start()
     star.settle(until=lambda: len(star.coordinator.learned) > 10)
@@ -84,7 +79,7 @@ def test_where_their_number_is_set_who_comes_gets_its_turn(star_of: StarOf) -> N
     assert moved_to(star, "new")
 
 
-def test_two_that_come_know_each_other(star_of: StarOf) -> None:
+def test_two_that_come_know_each_other(star_of):
     star = star_of(2, "sync", **LONG)
     star.start()
     star.settle(until=lambda: len(star.coordinator.learned) > 10)
@@ -99,7 +94,7 @@ def test_two_that_come_know_each_other(star_of: StarOf) -> None:
 
 
 @pytest.mark.slow
-def test_who_cannot_reach_a_worker_waits_and_disturbs_nobody(star_of: StarOf) -> None:
+def test_who_cannot_reach_a_worker_waits_and_disturbs_nobody(star_of):
     """Its key is not known there yet, say."""
     star = star_of(3, "sync", **{**LONG, "iterations": 300})
     is_started, apart = star._is_started, {"w0", "new"}
@@ -122,7 +117,7 @@ def test_who_cannot_reach_a_worker_waits_and_disturbs_nobody(star_of: StarOf) ->
 
 @pytest.mark.slow
 @pytest.mark.parametrize("system", ["fl", "sync"])
-def test_who_came_can_go_and_come_back(star_of: StarOf, system: str) -> None:
+def test_who_came_can_go_and_come_back(star_of, system):
     star = star_of(2, system, **{**LONG, "iterations": 200})
     star.start()
     star.join("new")
@@ -140,7 +135,7 @@ def test_who_came_can_go_and_come_back(star_of: StarOf, system: str) -> None:
 
 
 @pytest.mark.parametrize("system", ["fl", "sync"])
-def test_a_coordinator_that_comes_back_knows_who_came(star_of: StarOf, system: str) -> None:
+def test_a_coordinator_that_comes_back_knows_who_came(star_of, system):
     """By its checkpoint; the address of the newcomer stands nowhere else."""
     star = star_of(2, system, **LONG, alone_s=500.0)
     star.start()
@@ -159,7 +154,7 @@ def test_a_coordinator_that_comes_back_knows_who_came(star_of: StarOf, system: s
         assert star.coordinator.learned[-1][1] == (0, 1, 2)
 
 
-def test_one_that_has_lost_its_checkpoint_lets_them_in_again(star_of: StarOf) -> None:
+def test_one_that_has_lost_its_checkpoint_lets_them_in_again(star_of):
     star = star_of(2, "fl", **LONG, alone_s=500.0)
     star.start()
     star.join("new")
@@ -171,7 +166,7 @@ def test_one_that_has_lost_its_checkpoint_lets_them_in_again(star_of: StarOf) ->
     assert updates_of(star, "new")[-1] == 30
 
 
-def test_who_is_elsewhere_now_is_called_there(star_of: StarOf) -> None:
+def test_who_is_elsewhere_now_is_called_there(star_of):
     star = star_of(2, "sync", **LONG)
     star.start()
     star.join("new")
@@ -198,7 +193,7 @@ def test_who_is_elsewhere_now_is_called_there(star_of: StarOf) -> None:
 @pytest.mark.parametrize(
     ("arrivals", "why"), [("masks are agreed on", "masks"), ({"knows": lambda node: False}, "")]
 )
-def test_who_may_not_come_is_refused(star_of: StarOf, arrivals: Any, why: str) -> None:
+def test_who_may_not_come_is_refused(star_of, arrivals, why):
     star = star_of(2, "fl", arrivals=arrivals, iterations=20)
     star.start()
     star.settle(until=lambda: star.coordinator.machine._round > 2)
@@ -213,7 +208,7 @@ def test_who_may_not_come_is_refused(star_of: StarOf, arrivals: Any, why: str) -
     assert star.coordinator.close.reason == "finished"
 
 
-def test_a_newcomer_is_told_who_is_there(star_of: StarOf) -> None:
+def test_a_newcomer_is_told_who_is_there(star_of):
     told: list[Any] = []
 
     def charter(rows: Any) -> bytes:
@@ -232,7 +227,7 @@ def test_a_newcomer_is_told_who_is_there(star_of: StarOf) -> None:
     assert "`coordinator` lets workers in" in refusal.text
 
 
-def test_there_is_a_limit(star_of: StarOf, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_there_is_a_limit(star_of, monkeypatch):
     monkeypatch.setattr(roster, "MOST_WORKERS", 3)
     star = star_of(2, "fl", **LONG)
     star.start()
@@ -247,7 +242,7 @@ def test_there_is_a_limit(star_of: StarOf, monkeypatch: pytest.MonkeyPatch) -> N
     assert star.members["x"].close.reason == "finished"
 
 
-def test_only_the_coordinator_is_believed(star_of: StarOf) -> None:
+def test_only_the_coordinator_is_believed(star_of):
     star = star_of(2, "sync", **LONG)
     star.start()
     star.settle(until=lambda: len(star.coordinator.learned) > 3)

@@ -37,12 +37,12 @@ def coordinator(**choices: Any) -> CoordinatorSettings:
     return CoordinatorSettings(**{**usual, **choices})
 
 
-def test_rounds_are_counted_up() -> None:
+def test_rounds_are_counted_up():
     assert coordinator().rounds == 3
     assert coordinator(exchange_every=5).rounds == 1
 
 
-def test_an_asynchronous_iteration_is_as_many_updates_as_there_are_slots() -> None:
+def test_an_asynchronous_iteration_is_as_many_updates_as_there_are_slots():
     assert SPLIT.slots == 2
     assert SPLIT.updates_per_iteration == 1
     late = MdGan(batches_bytes=8, feedback_bytes=4, move_bytes=(4, 4, 4), is_asynchronous=True)
@@ -61,12 +61,12 @@ def test_an_asynchronous_iteration_is_as_many_updates_as_there_are_slots() -> No
         {"neighbors": ("a", "a")},
     ],
 )
-def test_a_coordinator_refuses(choices: dict[str, Any]) -> None:
+def test_a_coordinator_refuses(choices):
     with pytest.raises(LocalProtocolError):
         coordinator(**choices)
 
 
-def test_a_worker_has_its_coordinator_among_its_neighbors() -> None:
+def test_a_worker_has_its_coordinator_among_its_neighbors():
     choices: dict[str, Any] = {
         "identity": US,
         "neighbors": ("a", "b"),
@@ -80,13 +80,13 @@ def test_a_worker_has_its_coordinator_among_its_neighbors() -> None:
 
 
 @pytest.mark.parametrize("size", [0, -4, 3, 2**31 + 4])
-def test_vectors_are_of_whole_numbers(size: int) -> None:
+def test_vectors_are_of_whole_numbers(size):
     with pytest.raises(LocalProtocolError):
         FlGan(model_bytes=size)
     with pytest.raises(LocalProtocolError):
         MdGan(batches_bytes=8, feedback_bytes=4, move_bytes=(size,))
 
 
-def test_there_is_a_discriminator_at_least() -> None:
+def test_there_is_a_discriminator_at_least():
     with pytest.raises(LocalProtocolError):
         MdGan(batches_bytes=8, feedback_bytes=4, move_bytes=())

@@ -1,19 +1,15 @@
 """What workers of both systems do when their coordinator is gone, or refuses them."""
 
-from collections.abc import Callable
-from typing import Any
-
 import pytest
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.messages import Done, Leave
 
-StarOf = Callable[..., Any]
 BOTH = pytest.mark.parametrize("system", ["fl", "sync"])
 
 
 @BOTH
-def test_it_waits_for_a_coordinator_that_is_not_there_yet(star_of: StarOf, system: str) -> None:
+def test_it_waits_for_a_coordinator_that_is_not_there_yet(star_of, system):
     star = star_of(2, system, alone_s=50.0)
     star.start(*star.names)
     star.settle(until=lambda: not star.steps())
@@ -27,9 +23,7 @@ def test_it_waits_for_a_coordinator_that_is_not_there_yet(star_of: StarOf, syste
 
 @BOTH
 @pytest.mark.parametrize("graceful", [True, False])
-def test_after_a_while_without_one_it_saves_and_says_so(
-    star_of: StarOf, system: str, graceful: bool
-) -> None:
+def test_after_a_while_without_one_it_saves_and_says_so(star_of, system, graceful):
     star = star_of(2, system, alone_s=50.0)
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -49,7 +43,7 @@ def test_after_a_while_without_one_it_saves_and_says_so(
 
 
 @BOTH
-def test_one_that_never_comes_is_no_wait_for_ever(star_of: StarOf, system: str) -> None:
+def test_one_that_never_comes_is_no_wait_for_ever(star_of, system):
     star = star_of(1, system, alone_s=50.0)
     star.start("w0")
     star.settle()
@@ -58,7 +52,7 @@ def test_one_that_never_comes_is_no_wait_for_ever(star_of: StarOf, system: str) 
 
 
 @BOTH
-def test_one_that_comes_back_in_time_ends_the_wait(star_of: StarOf, system: str) -> None:
+def test_one_that_comes_back_in_time_ends_the_wait(star_of, system):
     star = star_of(1, system, alone_s=50.0)
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -72,7 +66,7 @@ def test_one_that_comes_back_in_time_ends_the_wait(star_of: StarOf, system: str)
 
 
 @BOTH
-def test_a_worker_that_is_stopped_leaves_the_others_to_it(star_of: StarOf, system: str) -> None:
+def test_a_worker_that_is_stopped_leaves_the_others_to_it(star_of, system):
     star = star_of(3, system)
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -87,7 +81,7 @@ def test_a_worker_that_is_stopped_leaves_the_others_to_it(star_of: StarOf, syste
 
 
 @BOTH
-def test_only_the_coordinator_may_end_it(star_of: StarOf, system: str) -> None:
+def test_only_the_coordinator_may_end_it(star_of, system):
     star = star_of(2, system)
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")
@@ -100,7 +94,7 @@ def test_only_the_coordinator_may_end_it(star_of: StarOf, system: str) -> None:
 
 
 @BOTH
-def test_a_coordinator_that_leaves_is_as_good_as_gone(star_of: StarOf, system: str) -> None:
+def test_a_coordinator_that_leaves_is_as_good_as_gone(star_of, system):
     star = star_of(1, system)
     star.start()
     star.settle(until=lambda: star.coordinator.phase == "collecting")

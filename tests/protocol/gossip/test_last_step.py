@@ -31,9 +31,7 @@ def pairs(party: Any) -> list[list[float]]:
 @pytest.mark.parametrize("edges", [PAIR, RING, PATH, COMPLETE], ids=["pair", "ring", "path", "all"])
 @pytest.mark.parametrize("groups", [(("G", "D"),), (("G",), ("D",)), ()], ids=["both", "each", "-"])
 @pytest.mark.parametrize("seed", range(3))
-def test_all_adopt_one_pair(
-    party_of: Callable[..., Any], last_step: Any, edges: Any, groups: Any, seed: int
-) -> None:
+def test_all_adopt_one_pair(party_of, last_step, edges, groups, seed):
     step = last_step("agree", edges, rounds=12)
     party = party_of(edges, groups=groups, seed=seed, last_step=step)
     before = dict(zip(party.members, pairs(party), strict=True))
@@ -61,9 +59,7 @@ def test_all_adopt_one_pair(
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_averaging_is_exchanges_without_training(
-    party_of: Callable[..., Any], last_step: Any, seed: int
-) -> None:
+def test_averaging_is_exchanges_without_training(party_of, last_step, seed):
     party = party_of(COMPLETE, seed=seed, last_step=last_step("average", COMPLETE, rounds=7))
     party.start()
     party.settle()
@@ -79,9 +75,7 @@ def test_averaging_is_exchanges_without_training(
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_what_was_sent_in_the_training_is_not_averaged_after_it(
-    party_of: Callable[..., Any], last_step: Any, seed: int
-) -> None:
+def test_what_was_sent_in_the_training_is_not_averaged_after_it(party_of, last_step, seed):
     """D sends while the others wait for it; and they average while it still scores."""
     step = last_step("average", COMPLETE, rounds=4)
     party = party_of(COMPLETE, seed=seed, last_step=step)
@@ -100,9 +94,7 @@ def test_what_was_sent_in_the_training_is_not_averaged_after_it(
     assert any(fields["reason"] == "finished" for _, fields in party.logged("vector_dropped"))
 
 
-def test_nobody_begins_before_all_have_trained(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_nobody_begins_before_all_have_trained(party_of, last_step):
     """Also far away: the news travels along the path."""
     party = party_of(PATH, last_step=last_step("agree", PATH, rounds=3))
     party.start()
@@ -118,9 +110,7 @@ def test_nobody_begins_before_all_have_trained(
     assert len({fields["origin"] for _, fields in party.logged("agreed")}) == 1
 
 
-def test_on_a_dense_overlay_nobody_repeats_what_all_have_heard(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_on_a_dense_overlay_nobody_repeats_what_all_have_heard(party_of, last_step):
     party = party_of(COMPLETE, last_step=last_step("agree", COMPLETE, rounds=2))
     told: list[tuple[str, ...]] = []
     send = party._send
@@ -142,9 +132,7 @@ def test_on_a_dense_overlay_nobody_repeats_what_all_have_heard(
     assert told.count(()) <= 5 * 4
 
 
-def test_a_peer_that_vanished_delays_the_others_and_no_more(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_a_peer_that_vanished_delays_the_others_and_no_more(party_of, last_step):
     party = party_of(COMPLETE, wait_s=1.0, last_step=last_step("agree", COMPLETE, rounds=8))
     party.start(*"ABCD")
     party.settle()
@@ -154,9 +142,7 @@ def test_a_peer_that_vanished_delays_the_others_and_no_more(
     assert 20.0 < party.now < 60.0
 
 
-def test_the_first_one_whose_wait_is_over_sets_all_off(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_the_first_one_whose_wait_is_over_sets_all_off(party_of, last_step):
     party = party_of(COMPLETE, wait_s=1.0, last_step=last_step("agree", COMPLETE, rounds=2))
     party.start(*"ABCD")
     party.settle(until=lambda: any(m.phase == "concluding" for m in party.members.values()))
@@ -182,9 +168,7 @@ def late(party: Any, node: str, until_s: float) -> Callable[[list[Any]], Any]:
 
 @pytest.mark.parametrize("edges", [PATH, COMPLETE], ids=["path", "all"])
 @pytest.mark.parametrize("name", ["agree", "average"])
-def test_who_is_slower_than_the_wait_is_waited_for(
-    party_of: Callable[..., Any], last_step: Any, edges: Any, name: Any
-) -> None:
+def test_who_is_slower_than_the_wait_is_waited_for(party_of, last_step, edges, name):
     """Also by those far away, as long as it is seen to live; the wait is 20 seconds."""
     party = party_of(edges, last_step=last_step(name, edges, rounds=12))
     party.start()
@@ -208,9 +192,7 @@ def test_who_is_slower_than_the_wait_is_waited_for(
 
 
 @pytest.mark.parametrize("name", ["agree", "average"])
-def test_who_is_not_heard_to_have_trained_is_not_waited_for_for_ever(
-    party_of: Callable[..., Any], last_step: Any, name: Any
-) -> None:
+def test_who_is_not_heard_to_have_trained_is_not_waited_for_for_ever(party_of, last_step, name):
     """What D says of it to C is lost: C sees a neighbor that is there, and takes it for slow. E is
     not there, so that nobody knows that all have trained."""
     party = party_of(COMPLETE, wait_s=1.0, last_step=last_step(name, COMPLETE, rounds=3))
@@ -233,9 +215,7 @@ def test_who_is_not_heard_to_have_trained_is_not_waited_for_for_ever(
     assert party.now < 60.0
 
 
-def test_who_dies_at_work_is_waited_for_no_longer_than_the_wait(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_who_dies_at_work_is_waited_for_no_longer_than_the_wait(party_of, last_step):
     party = party_of(PATH, last_step=last_step("agree", PATH, rounds=8))
     party.start()
     party.settle(late(party, "D", 1000.0), until=lambda: party.now > 70.0)
@@ -247,7 +227,7 @@ def test_who_dies_at_work_is_waited_for_no_longer_than_the_wait(
     assert len(origins) == 1
 
 
-def test_who_leaves_is_not_waited_for(party_of: Callable[..., Any], last_step: Any) -> None:
+def test_who_leaves_is_not_waited_for(party_of, last_step):
     party = party_of(RING, last_step=last_step("agree", RING, rounds=3))
     party.start()
     party.settle(until=lambda: party.members["B"].phase == "training")
@@ -260,9 +240,7 @@ def test_who_leaves_is_not_waited_for(party_of: Callable[..., Any], last_step: A
     assert not party.members["B"].kinds("agreed")
 
 
-def test_who_is_left_alone_ends_the_step_at_once(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_who_is_left_alone_ends_the_step_at_once(party_of, last_step):
     party = party_of(PAIR, last_step=last_step("agree", PAIR, rounds=1000))
     party.start()
     party.settle(until=lambda: all(m.phase == "concluding" for m in party.members.values()))
@@ -278,9 +256,7 @@ def test_who_is_left_alone_ends_the_step_at_once(
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", ["agree", "average"])
 @pytest.mark.parametrize("after", range(0, 200, 9))
-def test_a_stop_in_the_last_step_saves_what_is_held(
-    party_of: Callable[..., Any], last_step: Any, name: str, after: int
-) -> None:
+def test_a_stop_in_the_last_step_saves_what_is_held(party_of, last_step, name, after):
     party = party_of(RING, seed=after, last_step=last_step(name, RING, rounds=4))
     party.start()
     party.settle(until=lambda: party.members["A"].phase in ("settling", "concluding"))
@@ -301,9 +277,7 @@ def test_a_stop_in_the_last_step_saves_what_is_held(
         assert member.vector["G"][0] == index
 
 
-def test_a_pair_that_comes_amid_training_is_judged_later(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_a_pair_that_comes_amid_training_is_judged_later(party_of, last_step):
     """B's wait is over long before A has trained; A says nothing, and is told that it has begun."""
     party = party_of(PAIR, last_step=last_step("agree", PAIR, rounds=3))
     party.start()
@@ -325,9 +299,7 @@ def test_a_pair_that_comes_amid_training_is_judged_later(
     assert len(a.kinds("vector_judged")) == 1
 
 
-def test_votes_that_come_too_late_change_nothing(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_votes_that_come_too_late_change_nothing(party_of, last_step):
     """The log names the pair that was adopted, whatever is told while that is done."""
     party = party_of(COMPLETE, last_step=last_step("agree", COMPLETE, rounds=12))
     party.start()
@@ -341,9 +313,7 @@ def test_votes_that_come_too_late_change_nothing(
     assert adopter.kinds("agreed")[0]["origin"] == origin
 
 
-def test_a_failed_judgement_leaves_in_good_order(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_a_failed_judgement_leaves_in_good_order(party_of, last_step):
     party = party_of(PAIR, last_step=last_step("agree", PAIR, rounds=3))
     party.start()
     party.settle(until=lambda: isinstance(party.members["A"].work, do.Judge))
@@ -383,9 +353,7 @@ def say(party: Any, message: Message) -> None:
         (None, Votes(clock=1, votes=(("A", "B", 1.0),))),
     ],
 )
-def test_news_that_cannot_be_are_faults(
-    party_of: Callable[..., Any], last_step: Any, name: str | None, message: Message
-) -> None:
+def test_news_that_cannot_be_are_faults(party_of, last_step, name, message):
     party = met(party_of, last_step, name)
     for _ in range(MAX_FAULTS):
         say(party, message)
@@ -406,14 +374,7 @@ def test_news_that_cannot_be_are_faults(
         (None, "judge", "B", ("G", "D")),
     ],
 )
-def test_pairs_that_nobody_asked_for_are_refused(
-    party_of: Callable[..., Any],
-    last_step: Any,
-    name: str | None,
-    purpose: Any,
-    origin: str,
-    nets: Any,
-) -> None:
+def test_pairs_that_nobody_asked_for_are_refused(party_of, last_step, name, purpose, origin, nets):
     party = met(party_of, last_step, name)
     order = do.SendVector(
         peer="A", exchange="B.B-boot-o.77", nets=nets, round=1, clock=1, purpose=purpose,
@@ -426,16 +387,14 @@ def test_pairs_that_nobody_asked_for_are_refused(
     assert reasons in (["nets"], ["origin"])
 
 
-def test_what_others_say_of_our_own_votes_does_not_count(
-    party_of: Callable[..., Any], last_step: Any
-) -> None:
+def test_what_others_say_of_our_own_votes_does_not_count(party_of, last_step):
     party = met(party_of, last_step)
     say(party, Votes(clock=1, votes=(("B", "A", 0.0), ("A", "B", 5.0))))
     voter = party.members["A"].settings.last_step.voter
     assert list(voter.votes()) == [("A", "B", 5.0)]
 
 
-def test_many_names_and_votes_travel_in_parts_that_fit() -> None:
+def test_many_names_and_votes_travel_in_parts_that_fit():
     names = [f"{index:03}" + "\U0001f600" * 125 for index in range(40)]
     votes = [(origin, judge, 1 / 3) for origin in names[:3] for judge in names[3:]]
     parts = list(_parts(votes))
@@ -449,14 +408,12 @@ def test_many_names_and_votes_travel_in_parts_that_fit() -> None:
     assert PART_BYTES < MAX_HEADER_BYTES
 
 
-def test_the_worst_score_may_be_told() -> None:
+def test_the_worst_score_may_be_told():
     assert MAX_SCORE == WORST
 
 
 @pytest.mark.parametrize("event", [ev.JudgingDone(score=1.0), ev.AdoptingDone()])
-def test_work_that_nobody_asked_for_is_our_own_fault(
-    party_of: Callable[..., Any], last_step: Any, event: ev.Event
-) -> None:
+def test_work_that_nobody_asked_for_is_our_own_fault(party_of, last_step, event):
     party = met(party_of, last_step)
     with pytest.raises(LocalProtocolError, match="training"):
         party.tell("A", event)

@@ -1,6 +1,5 @@
 """Pairs between machines: both ends move towards each other, though both have trained meanwhile."""
 
-from collections.abc import Callable
 from typing import Any
 
 import numpy as np
@@ -112,7 +111,7 @@ def values_of(member: Member) -> np.ndarray:
 @pytest.mark.always
 @settings(max_examples=examples(30), suppress_health_check=[HealthCheck.too_slow])
 @given(seed=st.integers(0, 2**32 - 1), edges=st.sampled_from([PAIR, RING]))
-def test_the_sum_is_what_training_makes_of_it(seed: int, edges: Any) -> None:
+def test_the_sum_is_what_training_makes_of_it(seed, edges):
     """After every step, in any order of messages and work."""
     party = Pairing(edges, seed=seed, iterations=20)
     party.work_s = {do.Train: 1.0, do.Mix: 0.5}
@@ -138,7 +137,7 @@ def test_the_sum_is_what_training_makes_of_it(seed: int, edges: Any) -> None:
 @pytest.mark.slow
 @settings(max_examples=examples(30), suppress_health_check=[HealthCheck.too_slow])
 @given(seed=st.integers(0, 2**32 - 1), late=st.floats(0.1, 3.0))
-def test_no_base_is_older_than_the_last_mixing(seed: int, late: float) -> None:
+def test_no_base_is_older_than_the_last_mixing(seed, late):
     """Messages wait for long; what is late is averaged. The party asserts it at every mixing."""
     party = Pairing(RING, seed=seed, iterations=30)
     party.work_s = {do.Train: 1.0, do.Mix: late}
@@ -154,7 +153,7 @@ def test_no_base_is_older_than_the_last_mixing(seed: int, late: float) -> None:
     party.check_accounts()
 
 
-def test_of_two_who_ask_each_other_one_is_answered() -> None:
+def test_of_two_who_ask_each_other_one_is_answered():
     """Else they would trade places."""
     party = Pairing(PAIR, seed=2, iterations=4)
     party.work_s[do.Train] = 1.0
@@ -173,7 +172,7 @@ def requested(party: Pairing) -> list[do.SendVector]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
-def test_without_training_all_go_to_the_exact_mean(seed: int) -> None:
+def test_without_training_all_go_to_the_exact_mean(seed):
     party = Pairing(RING, seed=seed, drift=0.0, iterations=240)
     mean = party.estimates().mean(0)
     party.work_s[do.Train] = 1.0
@@ -182,7 +181,7 @@ def test_without_training_all_go_to_the_exact_mean(seed: int) -> None:
     np.testing.assert_allclose(party.estimates(), np.tile(mean, (4, 1)), atol=1e-6)
 
 
-def test_both_ends_of_a_pair_mix_once(party_of: Callable[..., Any]) -> None:
+def test_both_ends_of_a_pair_mix_once(party_of):
     """A asks alone: B answers with what it has, and both mix after their next training."""
     party = party_of(
         PAIR,
@@ -206,7 +205,7 @@ def first(ready: Any) -> Any:
     return ready[:1]
 
 
-def test_a_node_answers_one_in_a_round(party_of: Callable[..., Any]) -> None:
+def test_a_node_answers_one_in_a_round(party_of):
     """The second of two who ask the same node is refused as `busy`, and asks again later."""
     party = party_of(
         [("A", "C"), ("B", "C")],
@@ -225,7 +224,7 @@ def test_a_node_answers_one_in_a_round(party_of: Callable[..., Any]) -> None:
     assert rounds
 
 
-def test_nobody_is_answered_before_there_are_networks(party_of: Callable[..., Any]) -> None:
+def test_nobody_is_answered_before_there_are_networks(party_of):
     """B trains its first round for long: it has nothing to send yet."""
     party = party_of(PAIR, exchange="pair", iterations=4)
     party.work_s[do.Train] = 1.0
@@ -237,7 +236,7 @@ def test_nobody_is_answered_before_there_are_networks(party_of: Callable[..., An
     party.check_accounts()
 
 
-def test_a_late_answer_is_averaged() -> None:
+def test_a_late_answer_is_averaged():
     """A gives up a request when its connection breaks; B's answer comes all the same."""
     party = Pairing(PAIR, iterations=8, seed=1)
     party.work_s[do.Train] = 1.0
@@ -261,7 +260,7 @@ def answers(party: Pairing) -> list[do.SendVector]:
 
 
 @pytest.mark.parametrize("way", ["down", "refused"])
-def test_who_cannot_be_answered_is_not_mixed_with(way: str) -> None:
+def test_who_cannot_be_answered_is_not_mixed_with(way):
     """A request comes while a node mixes, and before it has done so its asker is out of reach: what
     the asker does not get it cannot mix, and half a pair would move the sum."""
     party = Pairing([("A", "B"), ("B", "C"), ("C", "A")], iterations=40, seed=0)
@@ -291,7 +290,7 @@ def held(party: Pairing) -> list[tuple[str, Arrival]]:
     return [(node, request) for node, request in found if request is not None]
 
 
-def test_patience_ends(party_of: Callable[..., Any]) -> None:
+def test_patience_ends(party_of):
     """B is frozen with its connections standing: A asks it again, but not every round."""
     party = party_of(PAIR, exchange="pair", iterations=2 * (2 * PATIENCE + 5))
     party.work_s[do.Train] = 1.0

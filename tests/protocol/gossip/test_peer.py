@@ -1,6 +1,5 @@
 """Whole machines talking to each other, without sockets."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -29,7 +28,7 @@ COMPLETE = [(a, b) for i, a in enumerate("ABCDE") for b in "ABCDE"[i + 1 :]]
 
 @pytest.mark.parametrize("edges", [PAIR, RING, COMPLETE], ids=["pair", "ring", "complete"])
 @pytest.mark.parametrize("seed", range(5))
-def test_a_run_ends_in_good_order(party_of: Callable[..., Any], edges: Any, seed: int) -> None:
+def test_a_run_ends_in_good_order(party_of, edges, seed):
     party = party_of(edges, seed=seed)
     party.start()
     party.settle()
@@ -50,7 +49,7 @@ def test_a_run_ends_in_good_order(party_of: Callable[..., Any], edges: Any, seed
     }
 
 
-def test_groups_draw_their_own_targets(party_of: Callable[..., Any], independent: Any) -> None:
+def test_groups_draw_their_own_targets(party_of, independent):
     party = party_of(COMPLETE, groups=independent, iterations=40)
     party.start()
     party.settle()
@@ -63,7 +62,7 @@ def test_groups_draw_their_own_targets(party_of: Callable[..., Any], independent
     assert any(len(peers) == 2 for peers in by_round.values())
 
 
-def test_without_groups_nobody_waits_or_sends(party_of: Callable[..., Any]) -> None:
+def test_without_groups_nobody_waits_or_sends(party_of):
     party = party_of(PAIR, groups=())
     party.start("A")
     party.settle()
@@ -71,7 +70,7 @@ def test_without_groups_nobody_waits_or_sends(party_of: Callable[..., Any]) -> N
     assert not party.logged("vector_sent")
 
 
-def test_networks_that_are_no_news_are_not_sent(party_of: Callable[..., Any]) -> None:
+def test_networks_that_are_no_news_are_not_sent(party_of):
     party = party_of(PAIR)
     party.start()
     sent = []
@@ -85,7 +84,7 @@ def test_networks_that_are_no_news_are_not_sent(party_of: Callable[..., Any]) ->
     party.check_accounts()
 
 
-def test_training_starts_when_all_neighbors_have_answered(party_of: Callable[..., Any]) -> None:
+def test_training_starts_when_all_neighbors_have_answered(party_of):
     party = party_of(PAIR)
     party.start("A")
     party.settle(until=lambda: not party.steps())
@@ -97,7 +96,7 @@ def test_training_starts_when_all_neighbors_have_answered(party_of: Callable[...
     assert party.now == 0.0
 
 
-def test_nobody_waits_for_who_has_left(party_of: Callable[..., Any]) -> None:
+def test_nobody_waits_for_who_has_left(party_of):
     """B is done before A has even reached it: A hears of it and goes on alone."""
     party = party_of(PAIR, overrides={"B": {"wait_s": 0.0}})
     party.start()
@@ -109,9 +108,7 @@ def test_nobody_waits_for_who_has_left(party_of: Callable[..., Any]) -> None:
     assert party.members["A"].kinds("node_stopped")[0]["rounds"] == 3
 
 
-def test_training_starts_without_the_missing_when_the_wait_is_over(
-    party_of: Callable[..., Any],
-) -> None:
+def test_training_starts_without_the_missing_when_the_wait_is_over(party_of):
     party = party_of(PAIR, wait_s=7.0)
     party.start("A")
     party.settle()
@@ -121,7 +118,7 @@ def test_training_starts_without_the_missing_when_the_wait_is_over(
     assert member.machine.statistics().lonely_rounds == 3
 
 
-def test_staleness_is_own_round_less_the_sender_s(party_of: Callable[..., Any]) -> None:
+def test_staleness_is_own_round_less_the_sender_s(party_of):
     """B trains one round only while A makes three: A's later vectors are ahead of B."""
     party = party_of(PAIR)
     party.start()
@@ -137,7 +134,7 @@ def test_staleness_is_own_round_less_the_sender_s(party_of: Callable[..., Any]) 
     assert [(f["round"], f["reason"]) for f in superseded] == [(1, "superseded"), (2, "superseded")]
 
 
-def test_scores_come_every_so_many_rounds_and_at_the_end(party_of: Callable[..., Any]) -> None:
+def test_scores_come_every_so_many_rounds_and_at_the_end(party_of):
     party = party_of(PAIR, iterations=9, is_scored=lambda done: done % 2 == 0)
     party.start()
     party.settle()
@@ -152,9 +149,7 @@ def test_scores_come_every_so_many_rounds_and_at_the_end(party_of: Callable[...,
 @pytest.mark.parametrize(
     ("override", "code"), [({"run": "other"}, "run"), ({"architecture": "other"}, "architecture")]
 )
-def test_a_disagreement_is_refused_on_both_sides(
-    party_of: Callable[..., Any], override: dict[str, str], code: str
-) -> None:
+def test_a_disagreement_is_refused_on_both_sides(party_of, override, code):
     party = party_of(PAIR, overrides={"B": override})
     party.start()
     party.settle()
@@ -200,9 +195,7 @@ def answer(party: Any, route: bytes, message: Any, node: str = "A", **payload: A
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_every_refusal_has_its_reason(
-    party_of: Callable[..., Any], message: Hello, code: str
-) -> None:
+def test_every_refusal_has_its_reason(party_of, message, code):
     party = party_of(PAIR)
     party.start()
     party.settle(until=lambda: party.members["A"].machine.statistics().peers[0].state == "ready")
@@ -217,7 +210,7 @@ def test_every_refusal_has_its_reason(
     party.check_accounts()
 
 
-def test_a_second_process_under_a_taken_id_gives_up(party_of: Callable[..., Any]) -> None:
+def test_a_second_process_under_a_taken_id_gives_up(party_of):
     """The double cannot have the overlay's address, so it only calls; its first call ends it."""
     party = party_of(PAIR)
     party.start()
@@ -235,7 +228,7 @@ def test_a_second_process_under_a_taken_id_gives_up(party_of: Callable[..., Any]
     party.check_accounts()
 
 
-def test_a_taken_id_does_not_cost_what_was_trained(party_of: Callable[..., Any]) -> None:
+def test_a_taken_id_does_not_cost_what_was_trained(party_of):
     """Whoever answers at a neighbor's address can say so at any time, also by mistake."""
     party = party_of(PAIR)
     party.start()
@@ -251,9 +244,7 @@ def test_a_taken_id_does_not_cost_what_was_trained(party_of: Callable[..., Any])
     assert len(party.members["A"].kinds("checkpoint_saved")) == 1
 
 
-def test_a_restarted_peer_takes_its_place_once_the_old_connection_is_gone(
-    party_of: Callable[..., Any],
-) -> None:
+def test_a_restarted_peer_takes_its_place_once_the_old_connection_is_gone(party_of):
     party = party_of(PAIR)
     party.start()
     party.settle(until=lambda: party.members["A"].machine.statistics().peers[0].state == "ready")
@@ -263,7 +254,7 @@ def test_a_restarted_peer_takes_its_place_once_the_old_connection_is_gone(
     assert isinstance(welcome, Welcome)
 
 
-def test_the_address_is_right_when_two_claim_one_id(party_of: Callable[..., Any]) -> None:
+def test_the_address_is_right_when_two_claim_one_id(party_of):
     """An impostor that calls before our own connection stands is found out by the welcome."""
     party = party_of(PAIR)
     machine = party.members["A"].machine
@@ -279,7 +270,7 @@ def test_the_address_is_right_when_two_claim_one_id(party_of: Callable[..., Any]
     assert isinstance(answer(party, b"real", hello(boot="true"))[0], Welcome)
 
 
-def test_another_node_at_the_address_is_refused(party_of: Callable[..., Any]) -> None:
+def test_another_node_at_the_address_is_refused(party_of):
     party = party_of(PAIR)
     party.start("A")
     party.tell("A", ev.LinkUp(peer="B"))
@@ -290,7 +281,7 @@ def test_another_node_at_the_address_is_refused(party_of: Callable[..., Any]) ->
     assert party.members["A"].phase == "training"
 
 
-def test_a_leaving_node_refuses_newcomers(party_of: Callable[..., Any]) -> None:
+def test_a_leaving_node_refuses_newcomers(party_of):
     party = party_of([("A", "B"), ("A", "C")], wait_s=0.0)
     party.start("A", "B")
     party.settle(lambda steps: steps[0], until=lambda: party.members["A"].phase == "leaving")
@@ -298,7 +289,7 @@ def test_a_leaving_node_refuses_newcomers(party_of: Callable[..., Any]) -> None:
     assert refuse.code == "leaving"
 
 
-def test_strangers_are_counted_not_heard(party_of: Callable[..., Any]) -> None:
+def test_strangers_are_counted_not_heard(party_of):
     party = party_of(PAIR)
     party.start("A")
     assert answer(party, b"x", Leave(clock=1)) == []
@@ -336,8 +327,8 @@ def chunk(exchange: str = "B.B-boot-o.1", **changes: Any) -> Chunk:
     ],
 )
 def test_an_unusable_vector_is_dropped_with_its_reason_and_its_peer_refused_in_the_end(
-    party_of: Callable[..., Any], message: Chunk, payload: bytes, reason: str
-) -> None:
+    party_of, message, payload, reason
+):
     party = party_of(PAIR)
     party.start("A")
     answer(party, b"B", hello())
@@ -356,7 +347,7 @@ def test_an_unusable_vector_is_dropped_with_its_reason_and_its_peer_refused_in_t
     assert isinstance(answer(party, b"again", hello(boot="restarted"))[0], Welcome)
 
 
-def test_not_finite_vectors_never_reach_the_mixing(party_of: Callable[..., Any]) -> None:
+def test_not_finite_vectors_never_reach_the_mixing(party_of):
     party = party_of(PAIR, iterations=2)
     party.members["B"].vector["D"][1] = float("nan")
     party.start()
@@ -369,7 +360,7 @@ def test_not_finite_vectors_never_reach_the_mixing(party_of: Callable[..., Any])
     assert (dropped["exchange"], "not_finite") in {(f["exchange"], f["reason"]) for f in refused}
 
 
-def test_the_rest_of_a_wrong_vector_is_one_fault_only(party_of: Callable[..., Any]) -> None:
+def test_the_rest_of_a_wrong_vector_is_one_fault_only(party_of):
     party = party_of(PAIR)
     party.start("A")
     answer(party, b"B", hello())
@@ -379,7 +370,7 @@ def test_the_rest_of_a_wrong_vector_is_one_fault_only(party_of: Callable[..., An
     assert party.members["A"].machine.statistics().peers[0].faults == 1
 
 
-def test_a_repeated_exchange_is_taken_once(party_of: Callable[..., Any]) -> None:
+def test_a_repeated_exchange_is_taken_once(party_of):
     party = party_of(PAIR)
     party.start("A")
     answer(party, b"B", hello())
@@ -392,9 +383,7 @@ def test_a_repeated_exchange_is_taken_once(party_of: Callable[..., Any]) -> None
     assert len(party.members["A"].kinds("vector_received")) == 1
 
 
-def test_a_clock_from_the_far_future_moves_ours_a_little_and_blames_nobody(
-    party_of: Callable[..., Any],
-) -> None:
+def test_a_clock_from_the_far_future_moves_ours_a_little_and_blames_nobody(party_of):
     """Blame would hit honest peers whose clock somebody else has pushed."""
     party = party_of(PAIR)
     party.start("A")
@@ -405,7 +394,7 @@ def test_a_clock_from_the_far_future_moves_ours_a_little_and_blames_nobody(
     assert statistics.peers[0].faults == 0
 
 
-def test_a_stranger_moves_no_clock(party_of: Callable[..., Any]) -> None:
+def test_a_stranger_moves_no_clock(party_of):
     party = party_of(PAIR)
     party.start("A")
     (refuse,) = answer(party, b"Z", hello(node="Z", clock=2**31))
@@ -413,7 +402,7 @@ def test_a_stranger_moves_no_clock(party_of: Callable[..., Any]) -> None:
     assert party.members["A"].machine.statistics().clock < 100
 
 
-def test_vectors_that_are_begun_and_never_finished_are_faults(party_of: Callable[..., Any]) -> None:
+def test_vectors_that_are_begun_and_never_finished_are_faults(party_of):
     """Or a small message each would fill the log for ever."""
     party = party_of(PAIR)
     party.start("A")
@@ -429,9 +418,7 @@ def test_vectors_that_are_begun_and_never_finished_are_faults(party_of: Callable
 
 
 @pytest.mark.parametrize("after", range(0, 120, 7))
-def test_a_stop_at_any_moment_leaves_in_good_order(
-    party_of: Callable[..., Any], after: int
-) -> None:
+def test_a_stop_at_any_moment_leaves_in_good_order(party_of, after):
     """All are told to stop, as by Ctrl-C of the supervisor, after so many steps."""
     party = party_of(COMPLETE, seed=after, iterations=30)
     party.start()
@@ -448,7 +435,7 @@ def test_a_stop_at_any_moment_leaves_in_good_order(
         assert len(member.kinds("checkpoint_saved")) == 1
 
 
-def test_who_has_left_is_chosen_no_more(party_of: Callable[..., Any]) -> None:
+def test_who_has_left_is_chosen_no_more(party_of):
     party = party_of(PAIR, overrides={"A": {"iterations": 2}})
     party.start()
     party.settle(
@@ -460,7 +447,7 @@ def test_who_has_left_is_chosen_no_more(party_of: Callable[..., Any]) -> None:
     assert party.members["B"].kinds("peer_lost") == [{"peer": "A", "reason": "left"}]
 
 
-def test_a_leaver_takes_what_is_still_on_the_way(party_of: Callable[..., Any]) -> None:
+def test_a_leaver_takes_what_is_still_on_the_way(party_of):
     """B's vector to A travels when A is done: it is received, acknowledged and dropped."""
     party = party_of(PAIR, overrides={"A": {"iterations": 2}})
     party.start()
@@ -479,7 +466,7 @@ def test_a_leaver_takes_what_is_still_on_the_way(party_of: Callable[..., Any]) -
     assert party.now == 0.0
 
 
-def test_the_drain_timer_ends_the_wait_for_a_silent_peer(party_of: Callable[..., Any]) -> None:
+def test_the_drain_timer_ends_the_wait_for_a_silent_peer(party_of):
     party = party_of(PAIR, overrides={"A": {"iterations": 2}}, drain_s=3.0)
     party.start()
 
@@ -495,7 +482,7 @@ def test_the_drain_timer_ends_the_wait_for_a_silent_peer(party_of: Callable[...,
     assert party.members["A"].close.reason == "finished"
 
 
-def test_a_failure_of_the_work_is_told_and_left_in_good_order(party_of: Callable[..., Any]) -> None:
+def test_a_failure_of_the_work_is_told_and_left_in_good_order(party_of):
     party = party_of(PAIR)
     party.start()
     party.settle(
@@ -513,7 +500,7 @@ def test_a_failure_of_the_work_is_told_and_left_in_good_order(party_of: Callable
     assert party.members["B"].close.reason == "finished"
 
 
-def test_an_abort_accounts_for_everything_at_once(party_of: Callable[..., Any]) -> None:
+def test_an_abort_accounts_for_everything_at_once(party_of):
     party = party_of(COMPLETE, seed=3)
     party.start()
     party.settle(until=lambda: len(party.logged("vector_sent")) >= 5)
@@ -524,7 +511,7 @@ def test_an_abort_accounts_for_everything_at_once(party_of: Callable[..., Any]) 
     party.check_accounts()
 
 
-def test_a_replaced_vector_is_recorded(party_of: Callable[..., Any]) -> None:
+def test_a_replaced_vector_is_recorded(party_of):
     party = party_of(PAIR)
     party.start()
     party.settle(until=lambda: bool(party.members["A"].kinds("vector_sent")))
@@ -554,16 +541,14 @@ def test_a_replaced_vector_is_recorded(party_of: Callable[..., Any]) -> None:
     ],
     ids=lambda event: type(event).__name__,
 )
-def test_what_cannot_have_happened_is_an_error_with_its_story(
-    party_of: Callable[..., Any], event: ev.Event
-) -> None:
+def test_what_cannot_have_happened_is_an_error_with_its_story(party_of, event):
     party = party_of(PAIR)
     party.start("A")
     with pytest.raises(LocalProtocolError):
         party.tell("A", event)
 
 
-def test_the_story_names_the_last_events(party_of: Callable[..., Any]) -> None:
+def test_the_story_names_the_last_events(party_of):
     party = party_of(PAIR)
     party.start()
     party.settle(until=lambda: isinstance(party.members["A"].work, do.Train))

@@ -152,7 +152,7 @@ QUICK = settings(max_examples=examples(40), suppress_health_check=[HealthCheck.t
 @pytest.mark.always
 @QUICK
 @given(data=st.data())
-def test_all_mass_is_held_under_way_or_logged_as_dropped(data: st.DataObject) -> None:
+def test_all_mass_is_held_under_way_or_logged_as_dropped(data):
     """It holds after every step, with lost and repeated messages and broken connections.
 
     The history ends with the first node, which drops the pieces that it cannot deliver.
@@ -195,7 +195,7 @@ def disturb(party: Masses, data: st.DataObject) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("directed", [False, True])
 @pytest.mark.parametrize("seed", range(3))
-def test_estimates_go_to_the_exact_mean(directed: bool, seed: int) -> None:
+def test_estimates_go_to_the_exact_mean(directed, seed):
     """Also where nobody ever hears from those that it sends to, as plain averages do not."""
     party = Masses(RING, seed=seed, iterations=600 if directed else 300, directed=directed)
     mean = party.estimates().mean(0)
@@ -206,7 +206,7 @@ def test_estimates_go_to_the_exact_mean(directed: bool, seed: int) -> None:
 
 
 @pytest.mark.slow
-def test_estimates_go_to_the_exact_mean_though_every_third_message_is_lost() -> None:
+def test_estimates_go_to_the_exact_mean_though_every_third_message_is_lost():
     party = Masses(RING, seed=4, iterations=1200, wait_s=1.0)
     mean = party.estimates().mean(0)
     party.work_s[do.Train] = 1.0
@@ -249,7 +249,7 @@ def reasons(party: Masses, exchange: str) -> set[str]:
     return {fields["reason"] for fields in dropped}
 
 
-def test_a_lost_acknowledgment_is_said_again_and_nothing_merged_twice() -> None:
+def test_a_lost_acknowledgment_is_said_again_and_nothing_merged_twice():
     party = masses()
     exchange = until_doubt(party, "A")
     party.settle(until=lambda: exchange in party.received)
@@ -261,7 +261,7 @@ def test_a_lost_acknowledgment_is_said_again_and_nothing_merged_twice() -> None:
     assert exchange not in party.members["A"].kept
 
 
-def test_a_broken_connection_leaves_it_in_doubt_until_the_peer_is_ready_again() -> None:
+def test_a_broken_connection_leaves_it_in_doubt_until_the_peer_is_ready_again():
     party = masses()
     exchange = until_doubt(party, "A")
     party.take(("down", "A", "B"))
@@ -275,7 +275,7 @@ def test_a_broken_connection_leaves_it_in_doubt_until_the_peer_is_ready_again() 
     assert not reasons(party, exchange)
 
 
-def test_a_second_piece_comes_back_from_who_has_not_mixed_the_first() -> None:
+def test_a_second_piece_comes_back_from_who_has_not_mixed_the_first():
     """A is quick: B has not mixed its last one when the next comes."""
     party = masses()
     party.slower["B"] = 5.0
@@ -291,7 +291,7 @@ def test_a_second_piece_comes_back_from_who_has_not_mixed_the_first() -> None:
     assert back["exchange"] not in party.members["A"].kept
 
 
-def test_no_second_piece_is_sent_to_who_has_not_decided() -> None:
+def test_no_second_piece_is_sent_to_who_has_not_decided():
     party = masses()
     exchange = until_doubt(party, "A")
     party.frozen.add("B")
@@ -300,7 +300,7 @@ def test_no_second_piece_is_sent_to_who_has_not_decided() -> None:
     assert sent[-1] == exchange
 
 
-def test_who_leaves_gives_back_what_comes() -> None:
+def test_who_leaves_gives_back_what_comes():
     party = masses()
     exchange = until_doubt(party, "A")
     party.tell("B", ev.StopRequested())
@@ -309,7 +309,7 @@ def test_who_leaves_gives_back_what_comes() -> None:
     party.check_mass()
 
 
-def test_a_piece_that_is_cut_off_when_its_sender_ends_is_logged_as_dropped() -> None:
+def test_a_piece_that_is_cut_off_when_its_sender_ends_is_logged_as_dropped():
     party = masses()
     exchange = until_doubt(party, "A")
     party.take(("down", "A", "B"))
@@ -321,7 +321,7 @@ def test_a_piece_that_is_cut_off_when_its_sender_ends_is_logged_as_dropped() -> 
     party.check_mass()
 
 
-def test_a_stranger_to_the_receiver_decides_nothing() -> None:
+def test_a_stranger_to_the_receiver_decides_nothing():
     """B has forgotten who calls: it may have had the piece before that."""
     party = masses()
     exchange = until_doubt(party, "A")
@@ -331,7 +331,7 @@ def test_a_stranger_to_the_receiver_decides_nothing() -> None:
     assert not reasons(party, exchange)
 
 
-def test_a_peer_that_was_started_anew_has_taken_what_was_in_doubt_along() -> None:
+def test_a_peer_that_was_started_anew_has_taken_what_was_in_doubt_along():
     party = masses()
     exchange = until_doubt(party, "A")
     party.take(("down", "A", "B"))
@@ -347,7 +347,7 @@ def test_a_peer_that_was_started_anew_has_taken_what_was_in_doubt_along() -> Non
     assert exchange not in party.members["A"].kept
 
 
-def test_pieces_that_no_honest_peer_sends_are_faults_of_their_sender() -> None:
+def test_pieces_that_no_honest_peer_sends_are_faults_of_their_sender():
     """The first chunk of one, and then that of an earlier one."""
     party = masses()
     party.settle(until=lambda: all(m.phase == "training" for m in party.members.values()))
@@ -369,7 +369,7 @@ def test_pieces_that_no_honest_peer_sends_are_faults_of_their_sender() -> None:
     party.settle(until=lambda: bool(party.members["B"].mixed))
 
 
-def test_repetitions_wait_longer_and_longer() -> None:
+def test_repetitions_wait_longer_and_longer():
     """B is frozen with its connections standing."""
     party = masses()
     party.settle(until=lambda: len(party.logged("vector_mixed")) > 3)

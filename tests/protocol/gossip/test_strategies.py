@@ -1,6 +1,5 @@
 """How arrivals come into the mixture, with the rules of the training."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -32,7 +31,7 @@ def mixes(party: Any, node: str) -> list[do.Mix]:
     return found
 
 
-def test_old_arrivals_count_less(party_of: Callable[..., Any]) -> None:
+def test_old_arrivals_count_less(party_of):
     """B is slow: what it hears is never old, and what it sends is."""
     party = party_of(PAIR, iterations=20, weighting=Averaging(exponent=1.0))
     party.work_s[do.Train] = 1.0
@@ -46,7 +45,7 @@ def test_old_arrivals_count_less(party_of: Callable[..., Any]) -> None:
     assert all(order.own == 1.0 for order in found)
 
 
-def test_weights_travel_and_add_up(party_of: Callable[..., Any]) -> None:
+def test_weights_travel_and_add_up(party_of):
     """GoSGD: a node's weight is halved with everything it sends, and grows by what it merges."""
     rules = {node: SumWeights(conserves=False) for node in "AB"}
     overrides = {node: {"weighting": rule} for node, rule in rules.items()}
@@ -59,9 +58,7 @@ def test_weights_travel_and_add_up(party_of: Callable[..., Any]) -> None:
     party.check_accounts()
 
 
-def test_a_vector_without_a_weight_is_refused_where_weights_travel(
-    party_of: Callable[..., Any],
-) -> None:
+def test_a_vector_without_a_weight_is_refused_where_weights_travel(party_of):
     """B follows another rule under the same name."""
     party = party_of(PAIR, overrides={"A": {"weighting": SumWeights(conserves=False)}})
     party.start()
@@ -80,7 +77,7 @@ class Liar(SumWeights):
 
 
 @pytest.mark.parametrize("exchange", ["mass", "push"])
-def test_who_was_lied_to_is_heard_all_the_same(party_of: Callable[..., Any], exchange: str) -> None:
+def test_who_was_lied_to_is_heard_all_the_same(party_of, exchange):
     """C lies to A, whose weight is soon more than a message may say; B hears it to the end."""
     heads = {"A": "B", "B": "A", "C": "A"}
     rules = {node: Liar if node == "C" else SumWeights for node in heads}
@@ -104,16 +101,12 @@ def test_who_was_lied_to_is_heard_all_the_same(party_of: Callable[..., Any], exc
 
 
 @pytest.mark.parametrize("exchange", ["mass", "pair"])
-def test_one_weight_or_pair_is_of_one_group(
-    party_of: Callable[..., Any], independent: Any, exchange: str
-) -> None:
+def test_one_weight_or_pair_is_of_one_group(party_of, independent, exchange):
     with pytest.raises(LocalProtocolError, match="one group"):
         party_of(PAIR, groups=independent, exchange=exchange)
 
 
-def test_images_are_sent_in_the_place_of_networks_from_some_round_on(
-    party_of: Callable[..., Any],
-) -> None:
+def test_images_are_sent_in_the_place_of_networks_from_some_round_on(party_of):
     party = party_of(
         PAIR, groups=((),), exchange="images", images_bytes=len(IMAGES), rounds_alone=2
     )
@@ -129,9 +122,7 @@ def test_images_are_sent_in_the_place_of_networks_from_some_round_on(
     assert party.logged("vector_mixed")
 
 
-def test_images_are_refused_where_others_are_due(
-    party_of: Callable[..., Any],
-) -> None:
+def test_images_are_refused_where_others_are_due(party_of):
     images: dict[str, Any] = {"exchange": "images", "images_bytes": len(IMAGES)}
     for other in ({"exchange": "push"}, {"images_bytes": 2 * len(IMAGES)}):
         party = party_of(PAIR, groups=((),), overrides={"A": images, "B": images | other})

@@ -111,7 +111,7 @@ QUICK = settings(max_examples=60, deadline=None, suppress_health_check=[HealthCh
 @pytest.mark.slow
 @QUICK
 @given(data=st.data())
-def test_no_discriminator_is_lost_or_doubled(data: st.DataObject) -> None:
+def test_no_discriminator_is_lost_or_doubled(data):
     """After every step: messages and acknowledgments that are lost or repeated, connections that
     break and come back, nodes that die amid a swap."""
     edges = data.draw(st.sampled_from([PAIR, RING, COMPLETE]))
@@ -133,7 +133,7 @@ def ran_out(steps: Any) -> bool:
 
 @pytest.mark.parametrize("edges", [PAIR, RING, COMPLETE])
 @pytest.mark.parametrize("seed", range(3))
-def test_every_discriminator_goes_round(edges: Any, seed: int) -> None:
+def test_every_discriminator_goes_round(edges, seed):
     """Undisturbed, all swap in nearly every round, and each discriminator sees every node."""
     party = Swapping(edges, seed=seed, iterations=30)
     seen: dict[str, set[str]] = {origin: set() for origin in party.born}
@@ -153,7 +153,7 @@ def test_every_discriminator_goes_round(edges: Any, seed: int) -> None:
     assert all(fields["bytes"] == 12 for fields in swaps)
 
 
-def test_who_is_slow_ends_with_the_others() -> None:
+def test_who_is_slow_ends_with_the_others():
     """Alone it would forget what it has learned."""
     party = Swapping(COMPLETE, seed=1, iterations=30)
     party.slower["D"] = 10.0
@@ -167,7 +167,7 @@ def test_who_is_slow_ends_with_the_others() -> None:
     assert party.members["D"].machine.statistics().lonely_rounds <= 1
 
 
-def test_late_nodes_make_half_and_end_with_the_others() -> None:
+def test_late_nodes_make_half_and_end_with_the_others():
     """Among each other they would forget what the others have. But a liar must not end a run that
     has just begun."""
     party = Swapping(COMPLETE, seed=1, iterations=30)
@@ -180,7 +180,7 @@ def test_late_nodes_make_half_and_end_with_the_others() -> None:
     assert {stops[node]["iterations"] for node in "CD"} <= {15, 16}
 
 
-def test_who_ends_while_it_is_scored_tells_its_neighbors() -> None:
+def test_who_ends_while_it_is_scored_tells_its_neighbors():
     """They would wait for it otherwise, and not count it."""
     party = Swapping(COMPLETE, seed=1, iterations=30, is_scored=lambda round: round == 28)
     party.slower["D"] = 2.0
@@ -194,7 +194,7 @@ def test_who_ends_while_it_is_scored_tells_its_neighbors() -> None:
     assert all(machine._trade._is_done for machine in machines)
 
 
-def test_who_has_ended_stays_so() -> None:
+def test_who_has_ended_stays_so():
     """Though one of those that were done is met anew while it scores."""
     party = Swapping(COMPLETE, seed=1, iterations=30)
     party.slower["D"] = 3.0
@@ -211,7 +211,7 @@ def test_who_has_ended_stays_so() -> None:
     assert late.kinds("node_stopped")[0]["iterations"] == ended < 30
 
 
-def test_nobody_waits_for_who_is_paused() -> None:
+def test_nobody_waits_for_who_is_paused():
     party = Swapping(PAIR, iterations=40)
     a, b = (party.members[node].machine for node in "AB")
     party.start()
@@ -229,7 +229,7 @@ def test_nobody_waits_for_who_is_paused() -> None:
     party.check_closed()
 
 
-def test_patience_ends() -> None:
+def test_patience_ends():
     """B is frozen with its connections standing: A trains on, and is bound no longer than it is."""
     party = Swapping(PAIR, iterations=20)
     party.start()
@@ -244,7 +244,7 @@ def test_patience_ends() -> None:
     party.check_accounts()
 
 
-def test_a_return_that_cannot_be_taken_goes_back() -> None:
+def test_a_return_that_cannot_be_taken_goes_back():
     """Its numbers are refused: both have their own again."""
     refuses = {node: {"inspect": refuse_returns} for node in "AB"}
     party = Swapping(PAIR, iterations=6, overrides=refuses)

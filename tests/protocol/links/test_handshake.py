@@ -37,16 +37,14 @@ def hello(**changes: object) -> Hello:
         (Outward.DOWN, "old", MAX_FAULTS, None),
     ],
 )
-def test_whether_an_id_is_free(
-    outward: Outward, boot: str | None, faults: int, code: str | None
-) -> None:
+def test_whether_an_id_is_free(outward, boot, faults, code):
     """Taken only while the overlay's address is answered by a welcome of another boot."""
     link = Link(peer="B", outward=outward, boot=boot, faults=faults)
     refusal = check_hello(hello(), US, link)
     assert (refusal.code if refusal else None) == code
 
 
-def test_disagreements_come_before_identities() -> None:
+def test_disagreements_come_before_identities():
     """A node of another run is told so, whatever its name is."""
     refusal = check_hello(hello(node="A", run="other"), US, None)
     assert refusal is not None
@@ -65,13 +63,13 @@ def test_disagreements_come_before_identities() -> None:
         ({"classes": "abc"}, None),  # its images are a part of a common data set
     ],
 )
-def test_images_of_ones_own_have_to_be_of_one_kind(said: dict[str, str], code: str | None) -> None:
+def test_images_of_ones_own_have_to_be_of_one_kind(said, code):
     us = replace(US, images="1 x 28 x 28", classes="abc")
     refusal = check_hello(hello(**said), us, Link(peer="B"))
     assert (refusal.code if refusal else None) == code
 
 
-def test_the_address_has_to_lead_to_its_node() -> None:
+def test_the_address_has_to_lead_to_its_node():
     link = Link(peer="B")
     assert check_welcome(Welcome(clock=0, node="B", boot="x", round=0), link) is None
     refusal = check_welcome(Welcome(clock=0, node="C", boot="x", round=0), link)
@@ -79,7 +77,7 @@ def test_the_address_has_to_lead_to_its_node() -> None:
     assert refusal.code == "wrong_node"
 
 
-def test_a_new_boot_is_a_new_start() -> None:
+def test_a_new_boot_is_a_new_start():
     link = Link(peer="B", boot="old", left=True, faults=3)
     link.meet("old")
     assert (link.left, link.faults) == (True, 3)
@@ -87,7 +85,7 @@ def test_a_new_boot_is_a_new_start() -> None:
     assert (link.left, link.faults, link.boot) == (False, 0, "new")
 
 
-def test_who_has_left_is_not_ready() -> None:
+def test_who_has_left_is_not_ready():
     link = Link(peer="B", outward=Outward.READY)
     assert link.is_ready
     link.left = True
@@ -105,9 +103,7 @@ def test_who_has_left_is_not_ready() -> None:
         (Outward.DOWN, None, True, True),
     ],
 )
-def test_a_neighbor_is_waited_for_until_vectors_go_both_ways(
-    outward: Outward, route: bytes | None, left: bool, is_settled: bool
-) -> None:
+def test_a_neighbor_is_waited_for_until_vectors_go_both_ways(outward, route, left, is_settled):
     """Else a node would train alone while its neighbors still try to reach it."""
     assert Link(peer="B", outward=outward, route=route, left=left).is_settled == is_settled
 
@@ -186,7 +182,7 @@ def test_a_refusal_names_only_what_can_have_caused_it(theirs, code, named, blame
 
 
 @pytest.mark.parametrize(("step", "behind"), [(-1, "B"), (1, "A")])
-def test_a_peer_of_another_protocol_is_told_who_must_upgrade(step: int, behind: str) -> None:
+def test_a_peer_of_another_protocol_is_told_who_must_upgrade(step, behind):
     refusal = check_hello(hello(protocol=PROTOCOL_VERSION + step), US, Link(peer="B"))
     assert refusal is not None
     assert refusal.code == "protocol"

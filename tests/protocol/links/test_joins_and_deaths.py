@@ -27,7 +27,7 @@ NODES = {"A", "B", "C", "D", "E"}
 
 
 @pytest.fixture
-def ring() -> Company:
+def ring():
     company = Company(RING)
     company.start()
     company.run(5.0)
@@ -35,7 +35,7 @@ def ring() -> Company:
     return company
 
 
-def test_the_overlay_is_mended_around_who_dies(ring: Company) -> None:
+def test_the_overlay_is_mended_around_who_dies(ring):
     ring.kill("C")
     ring.run(10.0)
     assert set(ring.states(of="C").values()) == {"dead"}
@@ -46,7 +46,7 @@ def test_the_overlay_is_mended_around_who_dies(ring: Company) -> None:
     assert ("B", {"peer": "C", "reason": "silent"}) in ring.logged("peer_lost")
 
 
-def test_who_leaves_is_missed_at_once_and_nobody_suspects_it(ring: Company) -> None:
+def test_who_leaves_is_missed_at_once_and_nobody_suspects_it(ring):
     ring.tell("C", ev.StopRequested())
     ring.run(2.0)
     assert ring.members["C"].close is not None
@@ -57,7 +57,7 @@ def test_who_leaves_is_missed_at_once_and_nobody_suspects_it(ring: Company) -> N
 
 
 @pytest.mark.always
-def test_who_starts_again_takes_its_place(ring: Company) -> None:
+def test_who_starts_again_takes_its_place(ring):
     ring.kill("C")
     ring.run(10.0)
     ring.add(
@@ -71,7 +71,7 @@ def test_who_starts_again_takes_its_place(ring: Company) -> None:
     assert ("B", "D") not in ring.connections, "an edge that is needed no more is given up"
 
 
-def test_who_freezes_is_noticed_and_comes_back_as_itself(ring: Company) -> None:
+def test_who_freezes_is_noticed_and_comes_back_as_itself(ring):
     ring.frozen.add("C")
     ring.run(12.0)
     assert {state for node, state in ring.states(of="C").items() if node != "C"} == {"dead"}
@@ -86,7 +86,7 @@ def test_who_freezes_is_noticed_and_comes_back_as_itself(ring: Company) -> None:
     assert not [fields for _, fields in ring.logged("peer_refused")]
 
 
-def test_who_comes_is_joined_and_given_networks(ring: Company) -> None:
+def test_who_comes_is_joined_and_given_networks(ring):
     ring.come("F", "A")
     ring.run(8.0)
     assert len(ring.neighbors("F")) == 2
@@ -100,7 +100,7 @@ def test_who_comes_is_joined_and_given_networks(ring: Company) -> None:
 
 
 @pytest.mark.slow
-def test_newcomers_join_each_other_and_nobody_moves(ring: Company) -> None:
+def test_newcomers_join_each_other_and_nobody_moves(ring):
     ring.come("F", "A")
     ring.run(6.0)
     before = ring.neighbors("F")
@@ -113,7 +113,7 @@ def test_newcomers_join_each_other_and_nobody_moves(ring: Company) -> None:
     assert set(ring.states(of="A").values()) == {"dead"}
 
 
-def test_a_newcomer_that_nobody_gives_anything_begins_by_itself() -> None:
+def test_a_newcomer_that_nobody_gives_anything_begins_by_itself():
     company = Company([("A", "B")], iterations=2000)
     company.start()
     company.tell("A", ev.StopRequested())
@@ -123,7 +123,7 @@ def test_a_newcomer_that_nobody_gives_anything_begins_by_itself() -> None:
     assert company.members["C"].machine.statistics().iterations > 0
 
 
-def test_partitions_heal() -> None:
+def test_partitions_heal():
     company = Company([("A", "B"), ("B", "C"), ("C", "D"), ("D", "A"), ("A", "C"), ("B", "D")])
     company.start()
     company.run(5.0)
@@ -137,7 +137,7 @@ def test_partitions_heal() -> None:
         assert len(company.neighbors(node)) == 3
 
 
-def test_a_run_that_nobody_can_come_to_says_so(ring: Company) -> None:
+def test_a_run_that_nobody_can_come_to_says_so(ring):
     told = ring.members["A"].machine.handle(
         ev.Received(route=b"stranger", message=Inquire(clock=0, protocol=PROTOCOL_VERSION)),
         ring.now,
@@ -145,7 +145,7 @@ def test_a_run_that_nobody_can_come_to_says_so(ring: Company) -> None:
     assert [type(i.message) for i in told if isinstance(i, do.Reply)] == [Refuse]
 
 
-def test_a_stranger_that_was_not_welcomed_changes_nothing(ring: Company) -> None:
+def test_a_stranger_that_was_not_welcomed_changes_nothing(ring):
     before = [*ring.members["A"].machine.members()]
     ping = Ping(clock=1, number=1, digest=b"")
     assert not ring.members["A"].machine.handle(
@@ -154,7 +154,7 @@ def test_a_stranger_that_was_not_welcomed_changes_nothing(ring: Company) -> None
     assert [*ring.members["A"].machine.members()] == before
 
 
-def test_addresses_travel(ring: Company) -> None:
+def test_addresses_travel(ring):
     ring.come("F", "A")
     ring.run(6.0)
     for member in ring.members.values():
@@ -162,7 +162,7 @@ def test_addresses_travel(ring: Company) -> None:
 
 
 @pytest.mark.slow
-def test_who_never_starts_is_mended_around_and_let_in_when_it_does() -> None:
+def test_who_never_starts_is_mended_around_and_let_in_when_it_does():
     company = Company(RING)
     company.start("A", "B", "D", "E")
     company.run(20.0)
@@ -176,7 +176,7 @@ def test_who_never_starts_is_mended_around_and_let_in_when_it_does() -> None:
     assert company.neighbors("B") == {"A", "C"}
 
 
-def test_a_second_process_of_that_name_takes_nothing_over(ring: Company) -> None:
+def test_a_second_process_of_that_name_takes_nothing_over(ring):
     """It says so to a neighbor and to others, wherever it is and whatever its boot."""
     genuine = ring.members["C"]
     before = {pair: ring.connections[pair] for pair in ring.connections if "C" in pair}
@@ -199,7 +199,7 @@ def test_a_second_process_of_that_name_takes_nothing_over(ring: Company) -> None
     assert (rows[0].boot, rows[0].state) == (genuine.settings.identity.boot, "alive")
 
 
-def test_who_has_moved_while_it_was_gone_is_called_where_it_is(ring: Company) -> None:
+def test_who_has_moved_while_it_was_gone_is_called_where_it_is(ring):
     ring.kill("C")
     ring.run(10.0)
     moved = "tcp://elsewhere.example:1"
@@ -225,7 +225,7 @@ def test_who_has_moved_while_it_was_gone_is_called_where_it_is(ring: Company) ->
     assert ring.neighbors("B") == {"A", "C"}
 
 
-def test_a_newcomer_that_is_stopped_before_it_has_anything_just_leaves(ring: Company) -> None:
+def test_a_newcomer_that_is_stopped_before_it_has_anything_just_leaves(ring):
     ring.come("F", "A")
     ring.settle(until=lambda: bool(ring.members["F"].kinds("peer_joined")))
     ring.tell("F", ev.StopRequested())
@@ -234,14 +234,14 @@ def test_a_newcomer_that_is_stopped_before_it_has_anything_just_leaves(ring: Com
     assert ring.members["F"].close is not None
 
 
-def test_networks_are_given_once_however_often_they_are_asked_for(ring: Company) -> None:
+def test_networks_are_given_once_however_often_they_are_asked_for(ring):
     route = ring.connections["B", "A"].route
     for _ in range(50):
         ring.tell("A", ev.Received(route=route, message=Fetch(clock=1)))
     assert len([f for _, f in ring.logged("vector_sent") if f.get("purpose") == "gift"]) == 1
 
 
-def test_nobody_uses_up_the_places_of_those_who_come(ring: Company) -> None:
+def test_nobody_uses_up_the_places_of_those_who_come(ring):
     route = ring.connections["B", "A"].route
     far = Member(node="ghost", address=address("ghost"), since=2**62)
     ring.tell("A", ev.Received(route=route, message=Rumors(clock=1, rows=(far,))))
@@ -278,7 +278,7 @@ def answer(ring: Company, route: bytes, number: int) -> VectorAck:
     return ack
 
 
-def test_who_is_no_neighbor_is_heard_for_a_while_only(ring: Company) -> None:
+def test_who_is_no_neighbor_is_heard_for_a_while_only(ring):
     """Else a member that lies could send to everybody."""
     call(ring, b"first")
     assert answer(ring, b"first", 1).accepted

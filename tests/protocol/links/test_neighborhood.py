@@ -23,7 +23,7 @@ from tests.protocol.cores import new_core
 
 
 @pytest.fixture
-def core() -> Core:
+def core():
     settings = PeerSettings(
         identity=Identity(node="A", run="run", architecture="same", boot="boot"),
         neighbors=("B", "C"),
@@ -37,7 +37,7 @@ def core() -> Core:
 
 
 @pytest.fixture
-def neighborhood(core: Core) -> Neighborhood:
+def neighborhood(core):
     return Neighborhood(core)
 
 
@@ -63,7 +63,7 @@ def sent(core: Core) -> list[Any]:
     return [i.message for i in core.take() if isinstance(i, do.Send | do.Reply)]
 
 
-def test_ready_peers_are_sorted_and_those_alone(core: Core, neighborhood: Neighborhood) -> None:
+def test_ready_peers_are_sorted_and_those_alone(core, neighborhood):
     connect(neighborhood, "C")
     neighborhood.greet("B")
     assert neighborhood.ready() == ("C",)
@@ -74,7 +74,7 @@ def test_ready_peers_are_sorted_and_those_alone(core: Core, neighborhood: Neighb
     assert neighborhood.ready() == ("C",)
 
 
-def test_a_caller_is_known_by_its_route_alone(neighborhood: Neighborhood) -> None:
+def test_a_caller_is_known_by_its_route_alone(neighborhood):
     assert neighborhood.caller(b"1") is None
     call(neighborhood, b"1", hello("B"))
     link = neighborhood.caller(b"1")
@@ -85,23 +85,21 @@ def test_a_caller_is_known_by_its_route_alone(neighborhood: Neighborhood) -> Non
     assert neighborhood.strangers == 2
 
 
-def test_a_caller_that_becomes_another_gives_up_what_it_was(neighborhood: Neighborhood) -> None:
+def test_a_caller_that_becomes_another_gives_up_what_it_was(neighborhood):
     call(neighborhood, b"1", hello("B"))
     call(neighborhood, b"1", hello("C"))
     assert neighborhood.routes == {b"1": "C"}
     assert neighborhood.link_of("B").route is None
 
 
-def test_a_welcome_without_a_hello_changes_nothing(core: Core, neighborhood: Neighborhood) -> None:
+def test_a_welcome_without_a_hello_changes_nothing(core, neighborhood):
     welcome = Welcome(clock=0, node="B", boot="x", round=0)
     neighborhood.welcomed(neighborhood.link_of("B"), welcome)
     assert neighborhood.ready() == ()
     assert core.take() == []
 
 
-def test_a_refused_peer_stays_refused_when_it_calls_back(
-    core: Core, neighborhood: Neighborhood
-) -> None:
+def test_a_refused_peer_stays_refused_when_it_calls_back(core, neighborhood):
     connect(neighborhood, "B")
     call(neighborhood, b"1", hello("B"))
     for _ in range(2 * MAX_FAULTS):
@@ -116,7 +114,7 @@ def test_a_refused_peer_stays_refused_when_it_calls_back(
     assert neighborhood.ready() == ("B",)
 
 
-def test_a_knocking_stranger_does_not_fill_the_log(core: Core, neighborhood: Neighborhood) -> None:
+def test_a_knocking_stranger_does_not_fill_the_log(core, neighborhood):
     for i in range(3 * MAX_REFUSALS_RECORDED):
         call(neighborhood, b"%d" % i, hello(f"stranger-{i}"))
         call(neighborhood, b"%d" % i, hello(f"stranger-{i}"))
@@ -126,9 +124,7 @@ def test_a_knocking_stranger_does_not_fill_the_log(core: Core, neighborhood: Nei
     assert neighborhood.routes == {}
 
 
-def test_a_lost_connection_is_recorded_once_and_only_if_it_was_ready(
-    core: Core, neighborhood: Neighborhood
-) -> None:
+def test_a_lost_connection_is_recorded_once_and_only_if_it_was_ready(core, neighborhood):
     neighborhood.greet("B")
     neighborhood.lose("B")
     neighborhood.lose("B")
@@ -142,7 +138,7 @@ def test_a_lost_connection_is_recorded_once_and_only_if_it_was_ready(
     assert record.fields == {"peer": "B", "reason": "disconnected"}
 
 
-def test_our_shell_names_neighbors_only(neighborhood: Neighborhood) -> None:
+def test_our_shell_names_neighbors_only(neighborhood):
     with pytest.raises(LocalProtocolError):
         neighborhood.greet("Z")
 
@@ -168,9 +164,7 @@ def wait(core: Core, neighborhood: Neighborhood, seconds: float) -> list[Any]:
     return said
 
 
-def test_a_hello_without_an_answer_is_said_again_ever_more_rarely(
-    core: Core, neighborhood: Neighborhood
-) -> None:
+def test_a_hello_without_an_answer_is_said_again_ever_more_rarely(core, neighborhood):
     call(neighborhood, b"1", hello("B"))  # that it calls us makes no difference
     neighborhood.greet("B")
     said = wait(core, neighborhood, 64.0)
@@ -182,9 +176,7 @@ def test_a_hello_without_an_answer_is_said_again_ever_more_rarely(
 
 
 @pytest.mark.parametrize("end", ["welcome", "down"])
-def test_the_timer_ends_with_the_last_that_has_not_answered(
-    core: Core, neighborhood: Neighborhood, end: str
-) -> None:
+def test_the_timer_ends_with_the_last_that_has_not_answered(core, neighborhood, end):
     neighborhood.greet("B")
     core.take()
     if end == "down":
@@ -195,9 +187,7 @@ def test_the_timer_ends_with_the_last_that_has_not_answered(
     assert do.CancelTimer(name="greet") in core.take()
 
 
-def test_a_hello_that_comes_again_is_answered_again_and_changes_nothing(
-    core: Core, neighborhood: Neighborhood
-) -> None:
+def test_a_hello_that_comes_again_is_answered_again_and_changes_nothing(core, neighborhood):
     """Its caller may not have got the answer."""
     answers = [
         neighborhood.answer_hello(b"1", hello("B"), round=3, is_leaving=False) for _ in range(3)
@@ -211,9 +201,7 @@ def test_a_hello_that_comes_again_is_answered_again_and_changes_nothing(
     assert neighborhood.routes_lost
 
 
-def test_whoever_was_refused_knocks_again_after_a_while(
-    core: Core, neighborhood: Neighborhood
-) -> None:
+def test_whoever_was_refused_knocks_again_after_a_while(core, neighborhood):
     """The refusal may have been of a hello that was changed on its way."""
     neighborhood.greet("B")
     refuse = Refuse(clock=1, node="B", code="run", text="")
@@ -223,9 +211,7 @@ def test_whoever_was_refused_knocks_again_after_a_while(
     assert neighborhood.link_of("B").outward is Outward.GREETED
 
 
-def test_whoever_is_not_known_any_more_says_who_it_is(
-    core: Core, neighborhood: Neighborhood
-) -> None:
+def test_whoever_is_not_known_any_more_says_who_it_is(core, neighborhood):
     neighborhood.introduce(neighborhood.link_of("B"))
     assert sent(core) == []
     connect(neighborhood, "B")
@@ -238,7 +224,7 @@ def test_whoever_is_not_known_any_more_says_who_it_is(
 # -- faults ----------------------------------------------------------------------------------------
 
 
-def test_a_whole_vector_makes_up_for_a_fault(neighborhood: Neighborhood) -> None:
+def test_a_whole_vector_makes_up_for_a_fault(neighborhood):
     call(neighborhood, b"1", hello("B"))
     link = neighborhood.link_of("B")
     for _ in range(10 * MAX_FAULTS):
@@ -248,7 +234,7 @@ def test_a_whole_vector_makes_up_for_a_fault(neighborhood: Neighborhood) -> None
     assert (link.faults, link.route) == (0, b"1")
 
 
-def test_a_refusal_for_faults_ends(core: Core, neighborhood: Neighborhood) -> None:
+def test_a_refusal_for_faults_ends(core, neighborhood):
     connect(neighborhood, "B")
     call(neighborhood, b"1", hello("B"))
     link = neighborhood.link_of("B")
@@ -267,9 +253,7 @@ def test_a_refusal_for_faults_ends(core: Core, neighborhood: Neighborhood) -> No
     assert neighborhood.routes == {b"1": "B"}
 
 
-def test_a_refusal_ends_where_our_connection_is_down_as_well(
-    core: Core, neighborhood: Neighborhood
-) -> None:
+def test_a_refusal_ends_where_our_connection_is_down_as_well(core, neighborhood):
     call(neighborhood, b"1", hello("B"))
     for _ in range(MAX_FAULTS):
         neighborhood.blame(neighborhood.link_of("B"))
@@ -281,7 +265,7 @@ def test_a_refusal_ends_where_our_connection_is_down_as_well(
 # -- former boots ----------------------------------------------------------------------------------
 
 
-def test_a_former_boot_is_not_heard_any_more(core: Core, neighborhood: Neighborhood) -> None:
+def test_a_former_boot_is_not_heard_any_more(core, neighborhood):
     """Its hello was on its way for long; were it taken, the new one would be turned away."""
     call(neighborhood, b"1", hello("B", boot="first"))
     call(neighborhood, b"2", hello("B", boot="second"))
@@ -292,7 +276,7 @@ def test_a_former_boot_is_not_heard_any_more(core: Core, neighborhood: Neighborh
     assert neighborhood.link_of("B").boot == "second"
 
 
-def test_the_address_brings_a_former_boot_back(core: Core, neighborhood: Neighborhood) -> None:
+def test_the_address_brings_a_former_boot_back(core, neighborhood):
     """The one in between was somebody else."""
     call(neighborhood, b"1", hello("B", boot="true"))
     call(neighborhood, b"2", hello("B", boot="false"))
@@ -305,7 +289,7 @@ def test_the_address_brings_a_former_boot_back(core: Core, neighborhood: Neighbo
     assert [m.code for m in sent(core)] == ["identity_taken"]
 
 
-def test_few_former_boots_are_remembered(neighborhood: Neighborhood) -> None:
+def test_few_former_boots_are_remembered(neighborhood):
     for number in range(10 * FORMER_BOOTS):
         call(neighborhood, b"1", hello("B", boot=f"boot-{number}"))
     assert len(neighborhood.link_of("B").former) == FORMER_BOOTS
@@ -314,9 +298,7 @@ def test_few_former_boots_are_remembered(neighborhood: Neighborhood) -> None:
 @pytest.mark.parametrize(
     "told", [Flooded(peer="B"), Flooded(caller="B"), Flooded(route=b"1")], ids=str
 )
-def test_who_fills_our_memory_is_refused_at_once(
-    core: Core, neighborhood: Neighborhood, told: Flooded
-) -> None:
+def test_who_fills_our_memory_is_refused_at_once(core, neighborhood, told):
     """Whatever it is that tells who it was."""
     connect(neighborhood, "B")
     call(neighborhood, b"1", hello("B"))
@@ -328,16 +310,14 @@ def test_who_fills_our_memory_is_refused_at_once(
     assert neighborhood.refusals["faults"] == 1
 
 
-def test_a_stranger_that_fills_our_memory_is_told_of(
-    core: Core, neighborhood: Neighborhood
-) -> None:
+def test_a_stranger_that_fills_our_memory_is_told_of(core, neighborhood):
     neighborhood.flooded(Flooded())
     (record,) = core.take()
     assert isinstance(record, do.Record)
     assert record.fields == {"peer": UNKNOWN_CALLER, "reason": "flood", "by": "us"}
 
 
-def test_greetings_have_their_own_timer() -> None:
+def test_greetings_have_their_own_timer():
     core = new_core()
     greetings = Greetings(core)
     greetings.put("B", 3.0)

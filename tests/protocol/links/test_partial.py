@@ -7,7 +7,7 @@ from p2pgan.protocol.messages import Fetch, Refuse
 from tests.protocol.viewers import Viewers
 
 
-def test_callers_take_bounded_room_and_are_not_listed() -> None:
+def test_callers_take_bounded_room_and_are_not_listed():
     party = Viewers(["ab"])
     for i in range(3 * MAX_SPARE_LINKS):
         party.call("a", f"x{i}", Fetch(clock=0))
@@ -20,7 +20,7 @@ def test_callers_take_bounded_room_and_are_not_listed() -> None:
     assert party.members["a"].kinds("peer_joined") == [{"peer": "b"}]
 
 
-def test_a_former_neighbor_is_forgotten_but_its_vectors_count() -> None:
+def test_a_former_neighbor_is_forgotten_but_its_vectors_count():
     party = Viewers(["ab"])
     party.run(3.0)
     party.kill("b")
@@ -39,7 +39,7 @@ def test_a_former_neighbor_is_forgotten_but_its_vectors_count() -> None:
     assert (status.peers, status.active_view, status.alive) == (0, 0, None)
 
 
-def test_no_member_can_stop_a_node_that_has_joined() -> None:
+def test_no_member_can_stop_a_node_that_has_joined():
     party = Viewers(["ab"])
     party.says("b", "a", Refuse(clock=0, node="b", code="identity_taken", text=""))
     party.run(3.0)

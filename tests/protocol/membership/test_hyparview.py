@@ -41,7 +41,7 @@ def is_accepted(party: Viewers, caller: str, request: Join | Neighbor) -> bool:
     return reply.is_accepted
 
 
-def test_a_newcomer_gets_networks_and_neighbors_by_walks() -> None:
+def test_a_newcomer_gets_networks_and_neighbors_by_walks():
     party = Viewers(["ab", "ac"])
     party.run(2.0)
     party.come("n", "a")
@@ -51,7 +51,7 @@ def test_a_newcomer_gets_networks_and_neighbors_by_walks() -> None:
     assert party.members["n"].kinds("vector_received")[0]["purpose"] == "gift"
 
 
-def test_a_full_view_makes_room_for_urgent_requests_alone() -> None:
+def test_a_full_view_makes_room_for_urgent_requests_alone():
     party = Viewers(FULL)
     assert not is_accepted(party, "x", Neighbor(clock=0))
     assert is_accepted(party, "x", Neighbor(clock=0, is_urgent=True))
@@ -61,17 +61,17 @@ def test_a_full_view_makes_room_for_urgent_requests_alone() -> None:
     assert party.losses_of(dropped) == [("a", "detached")]
 
 
-def test_callers_displace_few_neighbors_in_a_turn() -> None:
+def test_callers_displace_few_neighbors_in_a_turn():
     party = Viewers(FULL)
     assert sum(is_accepted(party, f"x{i}", Join(clock=0)) for i in range(9)) == MAX_EVICTIONS
 
 
-def test_a_ping_from_outside_the_view_is_told_so() -> None:
+def test_a_ping_from_outside_the_view_is_told_so():
     answers = Viewers(["ab"]).call("a", "x", Ping(clock=0, number=0, digest=b""))
     assert isinstance(answers[-1], Disconnect)
 
 
-def test_shuffles_make_members_known_that_replace_the_dead() -> None:
+def test_shuffles_make_members_known_that_replace_the_dead():
     party = Viewers(["ab", "bc"])
     party.run(12.0)
     party.kill("b")
@@ -79,14 +79,14 @@ def test_shuffles_make_members_known_that_replace_the_dead() -> None:
     assert (party.neighbors("a"), party.neighbors("c")) == ({"c"}, {"a"})
 
 
-def test_sides_with_full_views_find_each_other_again() -> None:
+def test_sides_with_full_views_find_each_other_again():
     party = Viewers([*FULL, *combinations("wxyz", 2)])
     party.views("a").miss(contact("w"), displaces=True)
     party.run(11.0)
     assert any(party.neighbors(node) & {*"wxyz"} for node in "abcd")
 
 
-def test_a_neighbor_that_leaves_is_neither_dead_nor_kept() -> None:
+def test_a_neighbor_that_leaves_is_neither_dead_nor_kept():
     party = Viewers(["ab"])
     party.tell("b", ev.StopRequested(reason="stopped"))
     party.run(4.0)
@@ -94,7 +94,7 @@ def test_a_neighbor_that_leaves_is_neither_dead_nor_kept() -> None:
     assert [row.node for row in party.links("a").membership.rows()] == ["a"]
 
 
-def test_only_known_members_enter_a_view() -> None:
+def test_only_known_members_enter_a_view():
     party = Viewers(["ab"], knows=lambda node: node in "abk")
     assert [type(one) for one in party.call("a", "x", Join(clock=0))] == [Refuse]
     party.says("b", "a", ForwardJoin(clock=0, newcomer=contact("x"), steps=0))
@@ -104,7 +104,7 @@ def test_only_known_members_enter_a_view() -> None:
     assert ("a", "x") not in party.connections
 
 
-def test_walks_of_strangers_and_unasked_answers_change_nothing() -> None:
+def test_walks_of_strangers_and_unasked_answers_change_nothing():
     party = Viewers(["ab"])
     shuffle = Shuffle(clock=0, origin=contact("y"), contacts=(), steps=0)
     reply = ShuffleReply(clock=0, contacts=(contact("z"),))
@@ -112,7 +112,7 @@ def test_walks_of_strangers_and_unasked_answers_change_nothing() -> None:
     assert [row.node for row in party.links("a").membership.rows()] == ["a", "b"]
 
 
-def test_a_neighbor_that_invents_members_fills_no_memory() -> None:
+def test_a_neighbor_that_invents_members_fills_no_memory():
     party = Viewers(["ab"])
     for turn in range(3):
         for i in range(100):
@@ -126,7 +126,7 @@ def test_a_neighbor_that_invents_members_fills_no_memory() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
-def test_no_order_of_messages_breaks_a_node(seed: int) -> None:
+def test_no_order_of_messages_breaks_a_node(seed):
     """The party validates all invariants after every event."""
     party, rng = Viewers(FULL), np.random.default_rng(seed)
     names = [*"abcd", *(f"x{i}" for i in range(50))]
@@ -159,7 +159,7 @@ def test_no_order_of_messages_breaks_a_node(seed: int) -> None:
     assert party.members["a"].phase == "training"
 
 
-def test_the_longest_shuffle_fits_into_a_header() -> None:
+def test_the_longest_shuffle_fits_into_a_header():
     one = Contact(node="\U0001f600" * MAX_NAME_CHARS, address="a" * MAX_ADDRESS_CHARS)
     shuffle = Shuffle(clock=MAX_COUNT, origin=one, contacts=(one,) * (MAX_CONTACTS - 1), steps=6)
     assert len(encode(shuffle)[0]) <= MAX_HEADER_BYTES

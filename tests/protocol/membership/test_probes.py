@@ -60,11 +60,11 @@ class Desk:
 
 
 @pytest.fixture
-def desk() -> Desk:
+def desk():
     return Desk()
 
 
-def test_who_does_not_answer_is_asked_by_others_and_pinged_again(desk: Desk) -> None:
+def test_who_does_not_answer_is_asked_by_others_and_pinged_again(desk):
     desk.probes.probe("n001")
     assert [peer for peer, _ in desk.take(Ping)] == ["n001"]
     assert desk.silent_after(0.5) == []
@@ -74,7 +74,7 @@ def test_who_does_not_answer_is_asked_by_others_and_pinged_again(desk: Desk) -> 
     assert desk.probes.health.score == 1
 
 
-def test_a_helper_that_got_no_answer_either_says_that_we_hear_well(desk: Desk) -> None:
+def test_a_helper_that_got_no_answer_either_says_that_we_hear_well(desk):
     desk.probes.probe("n001")
     desk.silent_after(0.5)
     pong = Pong(clock=1, number=1, subject="n001", is_there=False)
@@ -84,7 +84,7 @@ def test_a_helper_that_got_no_answer_either_says_that_we_hear_well(desk: Desk) -
     assert desk.probes.health.score == 0
 
 
-def test_a_helper_that_got_an_answer_ends_the_probe(desk: Desk) -> None:
+def test_a_helper_that_got_an_answer_ends_the_probe(desk):
     desk.probes.probe("n001")
     desk.silent_after(0.5)
     desk.probes.answered("n003", Pong(clock=1, number=1, subject="n001"))
@@ -92,7 +92,7 @@ def test_a_helper_that_got_an_answer_ends_the_probe(desk: Desk) -> None:
 
 
 @pytest.mark.parametrize("word", ["answer", "any"])
-def test_a_word_of_its_own_ends_the_probe(desk: Desk, word: str) -> None:
+def test_a_word_of_its_own_ends_the_probe(desk, word):
     desk.probes.probe("n001")
     desk.core.now += 0.2
     desk.probes.heard("n001")
@@ -102,7 +102,7 @@ def test_a_word_of_its_own_ends_the_probe(desk: Desk, word: str) -> None:
     assert not any(isinstance(message, Ask) for _, message in desk.said)
 
 
-def test_an_answer_with_another_number_is_none(desk: Desk) -> None:
+def test_an_answer_with_another_number_is_none(desk):
     desk.probes.probe("n001")
     desk.probes.answered("n001", Pong(clock=1, number=7))
     desk.probes.answered("n002", Pong(clock=1, number=1))
@@ -110,7 +110,7 @@ def test_an_answer_with_another_number_is_none(desk: Desk) -> None:
     assert desk.silent_after(0.75) == ["n001"]
 
 
-def test_where_no_connection_stands_helpers_are_asked_at_once(desk: Desk) -> None:
+def test_where_no_connection_stands_helpers_are_asked_at_once(desk):
     desk.linked.discard("n001")
     desk.probes.rescue("n001")
     assert len(desk.take(Ask)) == 3
@@ -120,7 +120,7 @@ def test_where_no_connection_stands_helpers_are_asked_at_once(desk: Desk) -> Non
     assert desk.silent_after(0.0) == ["n002"]
 
 
-def test_late_answers_lengthen_the_wait_up_to_a_bound(desk: Desk) -> None:
+def test_late_answers_lengthen_the_wait_up_to_a_bound(desk):
     for number in range(1, 12):
         desk.probes.probe("n001")
         desk.silent_after(0.5)
@@ -135,7 +135,7 @@ def test_late_answers_lengthen_the_wait_up_to_a_bound(desk: Desk) -> None:
     assert desk.take(Ask)
 
 
-def test_a_favour_is_answered_either_way(desk: Desk) -> None:
+def test_a_favour_is_answered_either_way(desk):
     for number, is_there in ((5, True), (6, False)):
         desk.probes.favour("n002", Ask(clock=1, number=number, subject="n001"))
         ((peer, ping),) = desk.take(Ping)
@@ -151,14 +151,14 @@ def test_a_favour_is_answered_either_way(desk: Desk) -> None:
         assert told == (number, "n001", is_there, is_there)
 
 
-def test_favours_have_a_bound_and_are_for_neighbors(desk: Desk) -> None:
+def test_favours_have_a_bound_and_are_for_neighbors(desk):
     desk.probes.favour("n002", Ask(clock=1, number=1, subject="stranger"))
     for number in range(MAX_FAVOURS + 9):
         desk.probes.favour("n002", Ask(clock=1, number=number, subject="n001"))
     assert len(desk.take(Ping)) == MAX_FAVOURS
 
 
-def test_all_neighbors_have_their_turn(desk: Desk) -> None:
+def test_all_neighbors_have_their_turn(desk):
     probed = []
     for _ in range(10):
         desk.probes.turn()
@@ -172,7 +172,7 @@ def test_all_neighbors_have_their_turn(desk: Desk) -> None:
     assert desk.take(Ping)[0][0] == "n003"
 
 
-def test_the_score_stays_within_its_bounds() -> None:
+def test_the_score_stays_within_its_bounds():
     health = LocalHealth()
     health.better()
     assert (health.score, health.factor) == (0, 1)

@@ -46,36 +46,36 @@ class Desk:
 
 
 @pytest.fixture
-def desk() -> Desk:
+def desk():
     return Desk()
 
 
-def test_our_own_word_goes_to_all_once(desk: Desk) -> None:
+def test_our_own_word_goes_to_all_once(desk):
     desk.news.tell("n000")
     assert [peer for peer, _ in desk.flush()] == PEERS
     assert desk.flush(1.0) == []
 
 
-def test_of_those_who_hear_it_from_the_teller_a_few_are_told(desk: Desk) -> None:
+def test_of_those_who_hear_it_from_the_teller_a_few_are_told(desk):
     desk.news.tell("n005", "n001")
     assert [peer for peer, _ in desk.flush()] == ["n002", "n003", "n004"][:SPARE]
 
 
-def test_what_goes_along_with_a_probe_is_not_told_again(desk: Desk) -> None:
+def test_what_goes_along_with_a_probe_is_not_told_again(desk):
     desk.news.tell("n000")
     assert [row.node for row in desk.news.take("n001")] == ["n000"]
     desk.news.knows("n002", "n000")
     assert [peer for peer, _ in desk.flush()] == PEERS[2:]
 
 
-def test_who_is_doubted_hears_it_with_every_word(desk: Desk) -> None:
+def test_who_is_doubted_hears_it_with_every_word(desk):
     desk.table.put(Member(node="n001", state="suspect", by=("n004",)))
     for _ in range(2):
         assert [row.node for row in desk.news.take("n001")] == ["n001"]
         assert desk.news.take("n002") == ()
 
 
-def test_tables_go_where_digests_differ_but_not_in_a_row(desk: Desk) -> None:
+def test_tables_go_where_digests_differ_but_not_in_a_row(desk):
     desk.news.compare("n001", desk.table.digest)
     assert desk.flush() == []
     desk.news.compare("n001", b"another!")
@@ -90,7 +90,7 @@ def test_tables_go_where_digests_differ_but_not_in_a_row(desk: Desk) -> None:
         assert bool(desk.flush()) == (again == 0.6)
 
 
-def test_no_table_goes_while_there_is_news(desk: Desk) -> None:
+def test_no_table_goes_while_there_is_news(desk):
     desk.news.tell("n000")
     desk.news.compare("n001", b"another!")
     assert not any(rumors.is_table for _, rumors in desk.flush())
@@ -102,7 +102,7 @@ def test_no_table_goes_while_there_is_news(desk: Desk) -> None:
     assert desk.flush()
 
 
-def test_long_tables_go_a_few_messages_at_a_time() -> None:
+def test_long_tables_go_a_few_messages_at_a_time():
     desk = Desk(members=100)
     desk.news.wanted("n001")
     rows = []
@@ -113,7 +113,7 @@ def test_long_tables_go_a_few_messages_at_a_time() -> None:
     assert rows == names(100)
 
 
-def test_nothing_waits_for_who_cannot_be_reached(desk: Desk) -> None:
+def test_nothing_waits_for_who_cannot_be_reached(desk):
     desk.linked.discard("n001")
     desk.news.tell("n000")
     assert [peer for peer, _ in desk.flush()] == PEERS[1:]

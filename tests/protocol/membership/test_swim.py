@@ -19,18 +19,18 @@ from p2pgan.protocol.messages import (
     Pong,
     Rumors,
 )
-from tests.protocol.membership.party import Edge, Party, circulant, complete, names, ring, star
+from tests.protocol.membership.party import Party, circulant, complete, names, ring, star
 
 SHAPES = {"complete": complete(8), "ring": ring(8), "star": star(8), "sparse": circulant(30)}
 
 
 @pytest.fixture(params=SHAPES)
-def edges(request: pytest.FixtureRequest) -> list[Edge]:
+def edges(request):
     return SHAPES[request.param]
 
 
 @pytest.mark.sampled
-def test_all_soon_know_each_others_boot_and_address(edges: list[Edge]) -> None:
+def test_all_soon_know_each_others_boot_and_address(edges):
     party = Party(edges).start().run(3.0)
     assert party.is_agreed()
     rows = next(iter(party.nodes.values())).membership.rows()
@@ -41,7 +41,7 @@ def test_all_soon_know_each_others_boot_and_address(edges: list[Edge]) -> None:
 
 
 @pytest.mark.slow
-def test_nobody_is_suspected_on_a_good_day(edges: list[Edge]) -> None:
+def test_nobody_is_suspected_on_a_good_day(edges):
     party = Party(edges).start().run(60.0)
     assert not any(node.kinds("peer_suspected") for node in party.nodes.values())
     assert all(node.membership.health == 0 for node in party.nodes.values())
@@ -49,7 +49,7 @@ def test_nobody_is_suspected_on_a_good_day(edges: list[Edge]) -> None:
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("notice", [True, False], ids=["broken", "silent"])
-def test_a_crash_is_seen_by_all(edges: list[Edge], notice: bool) -> None:
+def test_a_crash_is_seen_by_all(edges, notice):
     """With or without broken connections; nobody else is taken for dead."""
     party = Party(edges).start().run(20.0)
     victim = sorted(party.nodes)[2]
@@ -64,7 +64,7 @@ def test_a_crash_is_seen_by_all(edges: list[Edge], notice: bool) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("notice", [True, False], ids=["broken", "silent"])
-def test_crashes_are_seen_in_time(notice: bool) -> None:
+def test_crashes_are_seen_in_time(notice):
     """Eight nodes, by the bar for real ones: median 5 s, worst 10 s, all agree within 15 s."""
     first_s, last_s = [], []
     for seed in range(9):
@@ -79,7 +79,7 @@ def test_crashes_are_seen_in_time(notice: bool) -> None:
     assert max(last_s) <= 10.0
 
 
-def test_a_frozen_node_that_wakes_before_its_time_refutes() -> None:
+def test_a_frozen_node_that_wakes_before_its_time_refutes():
     party = Party(complete(6)).start().run(5.0)
     party.freeze("n002")
     party.run(3.5)
@@ -94,7 +94,7 @@ def test_a_frozen_node_that_wakes_before_its_time_refutes() -> None:
     assert party.is_agreed()
 
 
-def test_a_broken_connection_is_looked_into_at_once() -> None:
+def test_a_broken_connection_is_looked_into_at_once():
     """Not when its turn comes."""
     party = Party(complete(8)).start().run(5.0)
     party.crash("n003", notice=True)
@@ -106,7 +106,7 @@ def test_a_broken_connection_is_looked_into_at_once() -> None:
 
 
 @pytest.mark.parametrize(("count", "looks"), [(8, True), (20, False)])
-def test_who_hears_of_a_suspicion_looks_itself(count: int, looks: bool) -> None:
+def test_who_hears_of_a_suspicion_looks_itself(count, looks):
     """So that it is soon confirmed, or refuted; where very many could, it need not."""
     party = Party(complete(count)).start().run(5.0)
     rumored(party, "n000", Member(node="n005", state="suspect", by=("n001",)))
@@ -115,7 +115,7 @@ def test_who_hears_of_a_suspicion_looks_itself(count: int, looks: bool) -> None:
     assert party.believed("n005") == {"alive"}
 
 
-def test_who_has_to_refute_trusts_itself_less() -> None:
+def test_who_has_to_refute_trusts_itself_less():
     party = Party(complete(4)).start().run(5.0)
     for state, health in (("suspect", 1), ("left", 1)):
         own = party.nodes["n000"].membership.own
@@ -123,7 +123,7 @@ def test_who_has_to_refute_trusts_itself_less() -> None:
         assert party.nodes["n000"].membership.health == health
 
 
-def test_a_frozen_node_that_wakes_late_comes_back() -> None:
+def test_a_frozen_node_that_wakes_late_comes_back():
     """It was taken for dead, hears so, and outbids it; its identity is one."""
     party = Party(complete(6)).start().run(5.0)
     party.freeze("n002")
@@ -139,7 +139,7 @@ def test_a_frozen_node_that_wakes_late_comes_back() -> None:
     assert party.is_agreed()
 
 
-def test_confirmations_shorten_a_suspicion() -> None:
+def test_confirmations_shorten_a_suspicion():
     """Three who suspect a node each on their own are named; where others could confirm it, and do
     not, the suspicion lasts longer."""
     party = Party(complete(8)).start().run(5.0)
@@ -164,7 +164,7 @@ def test_confirmations_shorten_a_suspicion() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("edges", [complete(8), circulant(16, (1, 3))], ids=["complete", "sparse"])
-def test_a_partition_is_seen_and_heals(edges: list[Edge]) -> None:
+def test_a_partition_is_seen_and_heals(edges):
     """Both halves take each other for dead; whole again within 15 s."""
     party = Party(edges).start().run(10.0)
     nodes = sorted(party.nodes)
@@ -179,7 +179,7 @@ def test_a_partition_is_seen_and_heals(edges: list[Edge]) -> None:
     assert party.is_agreed()
 
 
-def test_who_is_dead_in_a_table_alone_is_given_the_time_to_refute() -> None:
+def test_who_is_dead_in_a_table_alone_is_given_the_time_to_refute():
     """A member whom one side takes for dead and the other still sees is never dead for that side,
     though tables of the two meet where it is not told of first."""
     party = Party(ring(8)).start().run(10.0)
@@ -196,7 +196,7 @@ def test_who_is_dead_in_a_table_alone_is_given_the_time_to_refute() -> None:
 
 @pytest.mark.parametrize("boot", ["n003-1", "a"], ids=["later", "earlier"])
 @pytest.mark.parametrize("after_s", [0.1, 30.0], ids=["at once", "late"])
-def test_who_starts_again_outbids_its_former_self(boot: str, after_s: float) -> None:
+def test_who_starts_again_outbids_its_former_self(boot, after_s):
     """Whatever its boot is called, and whether its end was noticed or not."""
     party = Party(complete(6)).start().run(5.0)
     party.crash("n003", notice=True)
@@ -208,7 +208,7 @@ def test_who_starts_again_outbids_its_former_self(boot: str, after_s: float) -> 
     assert party.is_agreed()
 
 
-def test_the_former_self_is_refused() -> None:
+def test_the_former_self_is_refused():
     party = Party(complete(4)).start().run(5.0)
     former = party.nodes["n003"].membership.own
     party.crash("n003", notice=True)
@@ -222,7 +222,7 @@ def test_the_former_self_is_refused() -> None:
 
 
 @pytest.mark.slow
-def test_who_leaves_is_no_failure(edges: list[Edge]) -> None:
+def test_who_leaves_is_no_failure(edges):
     party = Party(edges).start().run(10.0)
     leaver = sorted(party.nodes)[1]
     party.tell(leaver, lambda m: m.leave())
@@ -235,7 +235,7 @@ def test_who_leaves_is_no_failure(edges: list[Edge]) -> None:
     assert not any(node.kinds("peer_suspected") for node in party.nodes.values())
 
 
-def test_who_has_left_may_come_back_as_another_process() -> None:
+def test_who_has_left_may_come_back_as_another_process():
     party = Party(complete(4)).start().run(5.0)
     party.tell("n001", lambda m: m.leave())
     party.run(1.0)
@@ -247,7 +247,7 @@ def test_who_has_left_may_come_back_as_another_process() -> None:
 
 
 @pytest.mark.slow
-def test_a_slow_link_is_no_death() -> None:
+def test_a_slow_link_is_no_death():
     """Answers take four seconds, eight times the timeout; it is suspected at most, and refutes."""
     party = Party(complete(5)).start()
     party.run(5.0)
@@ -260,7 +260,7 @@ def test_a_slow_link_is_no_death() -> None:
     assert after == before, "answers are known to be slow by now"
 
 
-def test_any_word_is_a_sign_of_life() -> None:
+def test_any_word_is_a_sign_of_life():
     """Answers do not come, since a vector is before them; its chunks do."""
     party = Party(complete(2)).start().run(5.0)
     party.freeze("n001")
@@ -274,14 +274,14 @@ def test_any_word_is_a_sign_of_life() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
-def test_where_a_fifth_of_all_messages_is_lost_nobody_dies(seed: int) -> None:
+def test_where_a_fifth_of_all_messages_is_lost_nobody_dies(seed):
     party = Party(complete(8), seed=seed, loss=0.2).start().run(300.0)
     assert not party.deaths()
     assert any(node.kinds("peer_recovered") for node in party.nodes.values())
 
 
 @pytest.mark.parametrize("shape", ["ring", "star"])
-def test_news_goes_all_around(shape: str) -> None:
+def test_news_goes_all_around(shape):
     """In the time of a few messages, not of probes."""
     party = Party({"ring": ring, "star": star}[shape](16)).start().run(10.0)
     party.tell("n005", lambda m: m.leave())
@@ -289,7 +289,7 @@ def test_news_goes_all_around(shape: str) -> None:
     assert party.believed("n005") == {"left"}
 
 
-def test_tables_repair_what_rumors_lost() -> None:
+def test_tables_repair_what_rumors_lost():
     """Everything said for a while is lost but probes of one link; the tables meet there."""
     party = Party(ring(6)).start().run(10.0)
     party.loss = 1.0
@@ -302,7 +302,7 @@ def test_tables_repair_what_rumors_lost() -> None:
 
 
 @pytest.mark.slow
-def test_tables_of_many_members_go_in_parts() -> None:
+def test_tables_of_many_members_go_in_parts():
     """A node that knows the names only gets all the rest from its neighbor, a few at a time."""
     party = Party([*complete(40), ("n000", "new")])
     party.start(*names(40)).run(5.0)
@@ -310,7 +310,7 @@ def test_tables_of_many_members_go_in_parts() -> None:
     assert party.is_agreed()
 
 
-def test_hung_trainers_show() -> None:
+def test_hung_trainers_show():
     party = Party(ring(4)).start().run(5.0)
     party.tell("n001", lambda m: m.set_degraded(True))
     party.run(5.0)
@@ -324,7 +324,7 @@ def test_hung_trainers_show() -> None:
     ]
 
 
-def test_an_overloaded_observer_suspects_itself() -> None:
+def test_an_overloaded_observer_suspects_itself():
     """It hears nothing of anybody: its waits grow, and it kills nobody before it hears again."""
     party = Party(complete(6)).start().run(5.0)
     for node in list(party.nodes)[1:]:
@@ -338,7 +338,7 @@ def test_an_overloaded_observer_suspects_itself() -> None:
     assert all(party.believed(node) == {"alive"} for node in party.nodes)
 
 
-def test_who_was_never_met_is_not_missed() -> None:
+def test_who_was_never_met_is_not_missed():
     """The last to start may take its time."""
     party = Party(complete(4)).start("n000", "n001", "n002")
     party.run(60.0)
@@ -347,7 +347,7 @@ def test_who_was_never_met_is_not_missed() -> None:
     assert party.is_agreed()
 
 
-def test_a_stranger_with_a_place_comes_and_one_without_does_not() -> None:
+def test_a_stranger_with_a_place_comes_and_one_without_does_not():
     party = Party(ring(4)).start().run(5.0)
     for node, since in (("new", 1), ("none", 0)):
         row = Member(node=node, boot="b", address="tcp://new:1", since=since)
@@ -367,7 +367,7 @@ def rumored(party: Party, at: str, *rows: Member) -> None:
     party.tell(at, lambda m: m.hear("n001", rumors))
 
 
-def test_no_incarnation_is_raised_far() -> None:
+def test_no_incarnation_is_raised_far():
     """Near the bound its member could not outbid it. Two jumps at once are caught up with."""
     party = Party(ring(4)).start().run(5.0)
     jumps = [Member(node="n002", incarnation=MAX_COUNT, state="dead")] * 2
@@ -379,7 +379,7 @@ def test_no_incarnation_is_raised_far() -> None:
     assert party.is_agreed()
 
 
-def test_strangers_fill_no_table_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_strangers_fill_no_table_without_end(monkeypatch):
     monkeypatch.setattr("p2pgan.protocol.membership.swim.MAX_MEMBERS", 20)
     party = Party(ring(3)).start().run(5.0)
     for number in range(25):
@@ -388,7 +388,7 @@ def test_strangers_fill_no_table_without_end(monkeypatch: pytest.MonkeyPatch) ->
     assert party.nodes["n000"].membership.refused == 5 + 3
 
 
-def test_members_cannot_make_up_others_where_nodes_have_keys() -> None:
+def test_members_cannot_make_up_others_where_nodes_have_keys():
     party = Party(ring(3)).start().run(5.0)
     membership = party.nodes["n000"].membership
     membership._settings = dataclasses.replace(
@@ -398,7 +398,7 @@ def test_members_cannot_make_up_others_where_nodes_have_keys() -> None:
     assert [row.node for row in membership.rows()] == ["friend", "n000", "n001", "n002"]
 
 
-def test_the_longest_texts_fit_a_message() -> None:
+def test_the_longest_texts_fit_a_message():
     """Or a hostile row would break whoever tells it on."""
     party = Party(ring(3)).start().run(5.0)
     for number in range(12):
@@ -416,7 +416,7 @@ def test_the_longest_texts_fit_a_message() -> None:
     assert len(party.nodes["n002"].membership.rows()) == 3 + 12
 
 
-def test_what_a_stranger_says_is_not_taken() -> None:
+def test_what_a_stranger_says_is_not_taken():
     party = Party(ring(3)).start().run(5.0)
     dead = Rumors(clock=1, rows=(Member(node="n002", state="dead"),))
     party.tell("n000", lambda m: m.hear("stranger", dead))
@@ -426,7 +426,7 @@ def test_what_a_stranger_says_is_not_taken() -> None:
 @pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(data=st.data())
-def test_nothing_that_is_said_breaks_a_member(data: st.DataObject) -> None:
+def test_nothing_that_is_said_breaks_a_member(data):
     party = Party(complete(4)).start().run(2.0)
     names_ = st.sampled_from(["n000", "n001", "n002", "n003", "new", "other"])
     digests = st.binary(max_size=8)
@@ -475,9 +475,7 @@ def test_nothing_that_is_said_breaks_a_member(data: st.DataObject) -> None:
 @pytest.mark.slow
 @settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(data=st.data(), seed=st.integers(0, 999), shape=st.sampled_from(["complete", "ring"]))
-def test_after_the_last_fault_all_views_become_the_truth(
-    data: st.DataObject, seed: int, shape: str
-) -> None:
+def test_after_the_last_fault_all_views_become_the_truth(data, seed, shape):
     party = Party({"complete": complete, "ring": ring}[shape](6), seed=seed).start().run(3.0)
     nodes = sorted(party.nodes)
     for number in range(data.draw(st.integers(1, 8))):
@@ -512,7 +510,7 @@ def test_after_the_last_fault_all_views_become_the_truth(
 
 
 @pytest.mark.slow
-def test_what_a_member_says_does_not_grow_with_their_number() -> None:
+def test_what_a_member_says_does_not_grow_with_their_number():
     """On a quiet day, at the same number of neighbors: a probe and an answer in each interval."""
     for count in (20, 80):
         party = Party(circulant(count)).start().run(20.0)
@@ -523,7 +521,7 @@ def test_what_a_member_says_does_not_grow_with_their_number() -> None:
 
 
 @pytest.mark.slow
-def test_news_is_told_a_few_times_for_each_member() -> None:
+def test_news_is_told_a_few_times_for_each_member():
     """Not for each link, where all are linked with all; now and then a table goes as well."""
     party = Party(complete(30)).start().run(20.0)
     rows = party.rows_sent.total()
@@ -553,7 +551,7 @@ def test_a_neighbor_that_is_missed_counts_as_a_suspect_and_then_as_dead():
     assert (watcher.suspects, watcher.dead) == (0, 1)
 
 
-def test_a_neighbor_that_never_came_counts_as_suspect_and_then_as_dead() -> None:
+def test_a_neighbor_that_never_came_counts_as_suspect_and_then_as_dead():
     party = Party(complete(2)).start("n000")
     membership = party.nodes["n000"].membership
     party.tell("n000", lambda one: one.miss("n001"))
@@ -562,7 +560,7 @@ def test_a_neighbor_that_never_came_counts_as_suspect_and_then_as_dead() -> None
     assert (membership.suspects, membership.dead) == (0, 1)
 
 
-def test_a_node_that_has_not_started_neither_meets_nor_misses_anybody() -> None:
+def test_a_node_that_has_not_started_neither_meets_nor_misses_anybody():
     party = Party(complete(2))
     assert not party.tell("n000", lambda one: one.met(Member(node="n001", boot="b")))
     party.tell("n000", lambda one: one.miss("n001"))

@@ -7,7 +7,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.core import Core
 from p2pgan.protocol.membership.table import (
     MAX_FACTOR,
     MAX_MEMBERS,
@@ -42,7 +41,7 @@ def clean(row: Member) -> Member:
 
 
 @given(rows(), rows(), rows())
-def test_rows_join_in_any_order_and_grouping(a: Member, b: Member, c: Member) -> None:
+def test_rows_join_in_any_order_and_grouping(a, b, c):
     """As everybody writes them; so tables that have heard the same are the same."""
     a, b, c = clean(a), clean(b), clean(c)
     assert clean(a) == a
@@ -51,13 +50,13 @@ def test_rows_join_in_any_order_and_grouping(a: Member, b: Member, c: Member) ->
     assert joined(joined(a, b), b) == joined(a, b)
 
 
-def test_a_higher_incarnation_outbids_any_state() -> None:
+def test_a_higher_incarnation_outbids_any_state():
     dead = Member(node="n", boot="a", address="tcp://x:1", incarnation=3, state="dead")
     alive = Member(node="n", boot="b", incarnation=4)
     assert joined(dead, alive) == alive
 
 
-def test_within_an_incarnation_states_only_go_on_and_nothing_known_is_lost() -> None:
+def test_within_an_incarnation_states_only_go_on_and_nothing_known_is_lost():
     alive = Member(node="n", boot="a", address="tcp://x:1")
     for state in ("suspect", "dead", "left"):
         after = joined(alive, Member(node="n", state=state))
@@ -65,7 +64,7 @@ def test_within_an_incarnation_states_only_go_on_and_nothing_known_is_lost() -> 
         assert joined(after, alive) == after
 
 
-def test_those_who_suspect_are_counted_once_and_the_dead_have_none() -> None:
+def test_those_who_suspect_are_counted_once_and_the_dead_have_none():
     def suspect(*by: str) -> Member:
         return Member(node="n", state="suspect", by=by)
 
@@ -76,7 +75,7 @@ def test_those_who_suspect_are_counted_once_and_the_dead_have_none() -> None:
 
 @pytest.mark.slow
 @given(st.lists(st.sampled_from("abc").flatmap(rows)))
-def test_the_digest_and_the_counts_follow_every_row(given_rows: list[Member]) -> None:
+def test_the_digest_and_the_counts_follow_every_row(given_rows):
     table = MemberTable([])
     for row in given_rows:
         table.put(row)
@@ -85,7 +84,7 @@ def test_the_digest_and_the_counts_follow_every_row(given_rows: list[Member]) ->
     assert len(table) == len(table.rows()) <= MAX_MEMBERS
 
 
-def test_tables_that_differ_have_other_digests() -> None:
+def test_tables_that_differ_have_other_digests():
     one, other = MemberTable([Member(node="a")]), MemberTable([Member(node="a", incarnation=1)])
     assert one.digest != other.digest
     other.put(Member(node="a"))
@@ -103,9 +102,7 @@ def test_tables_that_differ_have_other_digests() -> None:
         (5, 3, 10.0, -8.0),
     ],
 )
-def test_memberlists_own_table(
-    confirmations: int, expected: int, elapsed_s: float, left_s: float
-) -> None:
+def test_memberlists_own_table(confirmations, expected, elapsed_s, left_s):
     """Of `suspicion_test.go`, where min is 2 s and max 30 s; ours is in the same proportion."""
     min_s, max_s = 2.0, 30.0
     ours_min_s = max_s / MAX_FACTOR
@@ -118,24 +115,24 @@ def test_memberlists_own_table(
     )
 
 
-def test_the_shortest_time_grows_with_the_logarithm_of_the_members() -> None:
+def test_the_shortest_time_grows_with_the_logarithm_of_the_members():
     """memberlist's `suspicionTimeout`, with its multiplier of 3."""
     times = [least_s(PRESETS["local"], count) for count in (1, 10, 100, 1000)]
     assert times == pytest.approx([3.0, 3.0, 6.0, 9.0])
 
 
-def test_where_nobody_can_confirm_the_shortest_time_is_enough() -> None:
+def test_where_nobody_can_confirm_the_shortest_time_is_enough():
     assert remaining_s(0, 0, 1.0, 3.0) == 2.0
     assert remaining_s(0, 1, 1.0, 3.0) == 17.0
     assert remaining_s(1, 1, 1.0, 3.0) == 2.0
 
 
 @pytest.fixture
-def core() -> Core:
+def core():
     return Party(ring(3)).nodes["n000"].core
 
 
-def test_confirmations_shorten_what_is_left(core: Core) -> None:
+def test_confirmations_shorten_what_is_left(core):
     suspicions = Suspicions(core, PRESETS["local"])
     suspicions.begin("x")
     suspicions.weigh("x", doubters=1, around=8, members=8)
@@ -147,7 +144,7 @@ def test_confirmations_shorten_what_is_left(core: Core) -> None:
     assert suspicions.take() == ["x"]
 
 
-def test_a_suspicion_ends(core: Core) -> None:
+def test_a_suspicion_ends(core):
     suspicions = Suspicions(core, PRESETS["local"])
     suspicions.begin("x")
     suspicions.weigh("x", doubters=1, around=1, members=8)

@@ -12,20 +12,20 @@ def views(passive: str = "") -> PartialViews:
     return made
 
 
-def test_neither_we_nor_neighbors_are_passive() -> None:
+def test_neither_we_nor_neighbors_are_passive():
     made = views("ab")
     made.promote(contact("a"))
     made.learn(map(contact, "uac"))
     assert ([*made.active], [*made.passive]) == (["a"], ["b", "c"])
 
 
-def test_those_sent_give_way_first() -> None:
+def test_those_sent_give_way_first():
     made = views("abc")
     made.learn(map(contact, "xy"), sent=map(contact, "cz"))
     assert [*made.passive] == ["b", "x", "y"]
 
 
-def test_only_a_member_itself_changes_its_address() -> None:
+def test_only_a_member_itself_changes_its_address():
     made, other = views("a"), Contact(node="a", address="tcp://other.example:1")
     made.learn([other])
     assert made.passive["a"] == contact("a")
@@ -33,7 +33,7 @@ def test_only_a_member_itself_changes_its_address() -> None:
     assert made.passive["a"] == other
 
 
-def test_lost_members_are_bounded_and_take_turns() -> None:
+def test_lost_members_are_bounded_and_take_turns():
     made = views()
     for node in "abc":
         made.miss(contact(node), displaces=False)

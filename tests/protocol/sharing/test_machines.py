@@ -54,7 +54,7 @@ class SharingStar(Star):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("system", ["fl", "sync", "async"])
-def test_a_coordinator_without_images_knows_the_sum_of_its_workers(system: str) -> None:
+def test_a_coordinator_without_images_knows_the_sum_of_its_workers(system):
     star = SharingStar(4, system)
     star.start()
     star.settle()
@@ -69,7 +69,7 @@ def until_known(star: SharingStar) -> Callable[[], bool]:
     return lambda: bool(star.members[COORDINATOR].machine.totals())
 
 
-def test_it_waits_for_workers_that_have_not_come() -> None:
+def test_it_waits_for_workers_that_have_not_come():
     star = SharingStar(4, "fl")
     star.start(COORDINATOR, "w0", "w1", "w2")
     star.settle(until=lambda: star.now > 40)
@@ -79,7 +79,7 @@ def test_it_waits_for_workers_that_have_not_come() -> None:
     assert star.members[COORDINATOR].machine.totals()[0].nodes == ("w0", "w1", "w2", "w3")
 
 
-def test_a_worker_that_dies_before_the_sum_is_made_is_left_out() -> None:
+def test_a_worker_that_dies_before_the_sum_is_made_is_left_out():
     star = SharingStar(4, "fl", overrides={"w3": {}})
     star.start()
     star.settle(until=lambda: star.now > 1)
@@ -92,7 +92,7 @@ def test_a_worker_that_dies_before_the_sum_is_made_is_left_out() -> None:
     )
 
 
-def test_a_coordinator_that_is_started_again_knows_the_sum() -> None:
+def test_a_coordinator_that_is_started_again_knows_the_sum():
     star = SharingStar(3, "fl", iterations=400)
     star.start()
     star.settle(until=until_known(star))

@@ -22,7 +22,7 @@ D: Nets = ("D",)
 
 
 @pytest.fixture
-def core() -> Core:
+def core():
     return core_of_a()
 
 
@@ -40,7 +40,7 @@ def core_of_a() -> Core:
 
 
 @pytest.fixture
-def exchanges(core: Core) -> Exchanges:
+def exchanges(core):
     assert isinstance(core.settings, PeerSettings)
     return Exchanges(core, core.settings)
 
@@ -73,7 +73,7 @@ def records(core: Core) -> list[tuple[str, Any]]:
     return [(record.kind, record.fields.get("reason")) for record in taken]
 
 
-def test_ids_are_ours_and_never_come_twice(core: Core, exchanges: Exchanges) -> None:
+def test_ids_are_ours_and_never_come_twice(core, exchanges):
     for peer in ("B", "C", "B"):
         exchanges.send(peer, G, round=1)
     exchanges.validate_all({})
@@ -83,7 +83,7 @@ def test_ids_are_ours_and_never_come_twice(core: Core, exchanges: Exchanges) -> 
     assert exchanges.traffic["B"].sent_bytes == 16
 
 
-def test_an_answer_ends_what_was_sent_to_that_peer_only(core: Core, exchanges: Exchanges) -> None:
+def test_an_answer_ends_what_was_sent_to_that_peer_only(core, exchanges):
     exchanges.send("B", G, round=1)
     ack = VectorAck(clock=0, exchange="A.01234567.1", accepted=True)
     exchanges.acknowledged("C", ack)
@@ -94,16 +94,14 @@ def test_an_answer_ends_what_was_sent_to_that_peer_only(core: Core, exchanges: E
     assert records(core) == [("vector_sent", None)]
 
 
-def test_a_refusal_of_the_receiver_is_a_drop_of_the_sender(
-    core: Core, exchanges: Exchanges
-) -> None:
+def test_a_refusal_of_the_receiver_is_a_drop_of_the_sender(core, exchanges):
     exchanges.send("B", G, round=1)
     ack = VectorAck(clock=0, exchange="A.01234567.1", accepted=False, reason="not_finite")
     exchanges.acknowledged("B", ack)
     assert records(core)[-1] == ("vector_dropped", "not_finite")
 
 
-def test_a_broken_connection_loses_what_went_over_it(core: Core, exchanges: Exchanges) -> None:
+def test_a_broken_connection_loses_what_went_over_it(core, exchanges):
     exchanges.send("B", G, round=1)
     exchanges.send("C", G, round=1)
     exchanges.lose("B")
@@ -111,9 +109,7 @@ def test_a_broken_connection_loses_what_went_over_it(core: Core, exchanges: Exch
     assert records(core)[-1] == ("vector_dropped", "peer_lost")
 
 
-def test_a_peer_that_never_answers_costs_a_bounded_account(
-    core: Core, exchanges: Exchanges
-) -> None:
+def test_a_peer_that_never_answers_costs_a_bounded_account(core, exchanges):
     exchanges.send("C", G, round=1)
     for _ in range(MAX_UNACKNOWLEDGED + 2):
         exchanges.send("B", G, round=1)
@@ -125,7 +121,7 @@ def test_a_peer_that_never_answers_costs_a_bounded_account(
     ]
 
 
-def test_one_vector_of_each_group_waits_the_latest(core: Core, exchanges: Exchanges) -> None:
+def test_one_vector_of_each_group_waits_the_latest(core, exchanges):
     for counter, nets in ((1, G), (2, D), (3, G)):
         arrival = feed(exchanges, counter, nets)
         assert arrival is not None
@@ -136,9 +132,7 @@ def test_one_vector_of_each_group_waits_the_latest(core: Core, exchanges: Exchan
     assert exchanges.held_bytes() == 0
 
 
-def test_a_vector_in_the_middle_of_another_ends_that_one_alone(
-    core: Core, exchanges: Exchanges
-) -> None:
+def test_a_vector_in_the_middle_of_another_ends_that_one_alone(core, exchanges):
     """Its rest is lost, and its sender told; the later one is as good as any."""
     feed(exchanges, 1, upto=1)
     assert exchanges.held_bytes() == 4
@@ -153,7 +147,7 @@ def test_a_vector_in_the_middle_of_another_ends_that_one_alone(
     assert feed(exchanges, 2) is not None
 
 
-def test_an_earlier_vector_does_not_end_the_one_that_comes_in(exchanges: Exchanges) -> None:
+def test_an_earlier_vector_does_not_end_the_one_that_comes_in(exchanges):
     """A chunk of it was on its way for longer, or came twice."""
     assert feed(exchanges, 1) is not None
     feed(exchanges, 2, upto=1)
@@ -164,7 +158,7 @@ def test_an_earlier_vector_does_not_end_the_one_that_comes_in(exchanges: Exchang
     assert exchanges.chunk(link(), last, payload, finite=True) is not None
 
 
-def test_an_unfinished_vector_goes_with_its_connection(core: Core, exchanges: Exchanges) -> None:
+def test_an_unfinished_vector_goes_with_its_connection(core, exchanges):
     feed(exchanges, 1, upto=1)
     exchanges.prune({b"B": "B"})
     assert exchanges.held_bytes() == 4
@@ -174,13 +168,13 @@ def test_an_unfinished_vector_goes_with_its_connection(core: Core, exchanges: Ex
 
 
 @pytest.mark.parametrize("counter", [1, 2])
-def test_a_counter_that_does_not_rise_is_a_repetition(exchanges: Exchanges, counter: int) -> None:
+def test_a_counter_that_does_not_rise_is_a_repetition(exchanges, counter):
     feed(exchanges, 2)
     with pytest.raises(VectorError, match="above 2"):
         feed(exchanges, counter)
 
 
-def test_closing_accounts_for_everything(core: Core, exchanges: Exchanges) -> None:
+def test_closing_accounts_for_everything(core, exchanges):
     exchanges.send("C", G, round=1)
     arrival = feed(exchanges, 1)
     assert arrival is not None
@@ -203,7 +197,7 @@ BOTH: Nets = ("G", "D")
 
 
 @pytest.fixture
-def lasting(core: Core) -> Exchanges:
+def lasting(core):
     return lasting_of(core)
 
 
@@ -260,7 +254,7 @@ def answers(core: Core) -> list[str]:
     return told
 
 
-def test_what_comes_again_is_answered_as_before(core: Core, lasting: Exchanges) -> None:
+def test_what_comes_again_is_answered_as_before(core, lasting):
     assert push(lasting, 1)
     assert answers(core) == ["vector_received", "accepted"]
     assert not push(lasting, 1)
@@ -273,7 +267,7 @@ def test_what_comes_again_is_answered_as_before(core: Core, lasting: Exchanges) 
     assert lasting.held_bytes() == 0
 
 
-def test_what_cannot_be_used_is_refused_for_good(core: Core, lasting: Exchanges) -> None:
+def test_what_cannot_be_used_is_refused_for_good(core, lasting):
     """Its rest and its repetitions are no further faults."""
     with pytest.raises(VectorError):
         push(lasting, 1, slice(1, 2))
@@ -282,9 +276,7 @@ def test_what_cannot_be_used_is_refused_for_good(core: Core, lasting: Exchanges)
     assert answers(core) == ["order"]
 
 
-def test_a_repetition_takes_the_place_of_what_was_broken_off(
-    core: Core, lasting: Exchanges
-) -> None:
+def test_a_repetition_takes_the_place_of_what_was_broken_off(core, lasting):
     """Over the same connection, or over the next one."""
     assert not push(lasting, 1, slice(0, 2))
     assert push(lasting, 1)
@@ -296,7 +288,7 @@ def test_a_repetition_takes_the_place_of_what_was_broken_off(
     assert answers(core) == ["vector_received", "accepted"]
 
 
-def test_what_lasts_survives_its_connection(core: Core, lasting: Exchanges) -> None:
+def test_what_lasts_survives_its_connection(core, lasting):
     exchange = lasting.send("B", BOTH, round=1, parcel=Parcel(purpose="mass", weight=0.5))
     lasting.replaced("B", exchange)
     lasting.lose("B")
@@ -308,9 +300,7 @@ def test_what_lasts_survives_its_connection(core: Core, lasting: Exchanges) -> N
 START, REST = slice(0, 1), slice(1, None)
 
 
-def test_an_earlier_piece_of_mass_is_refused_while_another_comes_in(
-    core: Core, lasting: Exchanges
-) -> None:
+def test_an_earlier_piece_of_mass_is_refused_while_another_comes_in(core, lasting):
     """Nobody honest sends two before the first is decided about; the one that comes in stays."""
     push(lasting, 7, START)
     with pytest.raises(VectorError, match=r"B\.theirs-a\.7"):
@@ -323,9 +313,7 @@ def test_an_earlier_piece_of_mass_is_refused_while_another_comes_in(
 
 
 @pytest.mark.parametrize("part", [START, REST])
-def test_a_piece_that_is_sent_again_ends_what_has_lost_its_rest(
-    core: Core, lasting: Exchanges, part: slice
-) -> None:
+def test_a_piece_that_is_sent_again_ends_what_has_lost_its_rest(core, lasting, part):
     """All of it was lost the first time. What has no beginning again is refused for good."""
     push(lasting, 7, START, purpose="average")
     if part == START:
@@ -340,7 +328,7 @@ def test_a_piece_that_is_sent_again_ends_what_has_lost_its_rest(
         assert push(lasting, 7, REST, purpose="average")
 
 
-def test_a_piece_that_was_decided_about_ends_nothing(core: Core, lasting: Exchanges) -> None:
+def test_a_piece_that_was_decided_about_ends_nothing(core, lasting):
     assert push(lasting, 6)
     push(lasting, 7, START, purpose="average")
     core.take()
@@ -349,9 +337,7 @@ def test_a_piece_that_was_decided_about_ends_nothing(core: Core, lasting: Exchan
     assert push(lasting, 7, REST, purpose="average")
 
 
-def test_a_piece_that_a_later_vector_cuts_off_is_refused_for_good(
-    core: Core, lasting: Exchanges
-) -> None:
+def test_a_piece_that_a_later_vector_cuts_off_is_refused_for_good(core, lasting):
     """Its sender is told, and merges it: a repetition that was on its way must not come in."""
     push(lasting, 6, START)
     assert push(lasting, 7, purpose="average")
@@ -366,9 +352,7 @@ def test_a_piece_that_a_later_vector_cuts_off_is_refused_for_good(
         max_size=12,
     )
 )
-def test_whatever_chunks_come_mass_is_decided_about_once(
-    parts: list[tuple[int, slice, bool]],
-) -> None:
+def test_whatever_chunks_come_mass_is_decided_about_once(parts):
     """A peer that sends anything in any order makes errors of its own, and gets one answer."""
     core = core_of_a()
     exchanges = lasting_of(core)

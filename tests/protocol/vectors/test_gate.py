@@ -127,7 +127,7 @@ def exchange(values: np.ndarray, number: int = 1, **changes: Any) -> Sequence[ev
 GOOD: Final = np.linspace(-1, 1, 30)
 
 
-def test_a_good_vector_is_mixed() -> None:
+def test_a_good_vector_is_mixed():
     """So that what follows proves something."""
     node = Node()
     node.tell(hello(), *exchange(GOOD))
@@ -136,7 +136,7 @@ def test_a_good_vector_is_mixed() -> None:
 
 
 @pytest.mark.always
-def test_recorded_exchanges_are_never_taken_again() -> None:
+def test_recorded_exchanges_are_never_taken_again():
     """With or without the greeting that went before them, and again after every refusal."""
     node = Node()
     recorded = [hello(), *exchange(GOOD)]
@@ -150,7 +150,7 @@ def test_recorded_exchanges_are_never_taken_again() -> None:
     assert reasons["repeated"] <= MAX_FAULTS * (node.now / REFUSED_S + 1)
 
 
-def test_a_receiver_that_was_started_again_remembers() -> None:
+def test_a_receiver_that_was_started_again_remembers():
     before = Node()
     recorded = [hello(), *exchange(GOOD)]
     before.tell(*recorded)
@@ -161,7 +161,7 @@ def test_a_receiver_that_was_started_again_remembers() -> None:
     assert {fields["reason"] for fields in node.told("vector_dropped")} == {"repeated"}
 
 
-def test_exchanges_of_another_run_are_not_heard() -> None:
+def test_exchanges_of_another_run_are_not_heard():
     node = Node()
     for _ in range(100):
         node.tell(hello("another run"), *exchange(GOOD))
@@ -188,9 +188,7 @@ def spoilt(**changes: Any) -> Callable[[int], Iterator[ev.Received]]:
         "exchange": spoilt(sender="C"),
     }.items(),
 )
-def test_whoever_keeps_sending_rubbish_is_dropped_and_nothing_is_mixed(
-    reason: str, hostile: Callable[[int], Iterator[ev.Received]]
-) -> None:
+def test_whoever_keeps_sending_rubbish_is_dropped_and_nothing_is_mixed(reason, hostile):
     node = Node()
     node.tell(hello())
     for number in range(1, 2 * MAX_FAULTS):
@@ -201,7 +199,7 @@ def test_whoever_keeps_sending_rubbish_is_dropped_and_nothing_is_mixed(
     assert node.mixed() == [], "so our own networks stay as they are, to the byte"
 
 
-def test_the_first_wrong_field_of_a_header_names_the_reason() -> None:
+def test_the_first_wrong_field_of_a_header_names_the_reason():
     """The order of the checks is that of `FAULTS`, and so of the manual."""
     expected = Expected("mix", [("G", "D")], 120, rounds=[1, 2], slots=[0], questions=[(1, 0)])
     good = exchange(GOOD)[0].message
@@ -220,12 +218,12 @@ FOLDER = Path(p2pgan.protocol.__file__).parent
 TABLES = Path(__file__).parents[3] / "docs" / "reference" / "states.md"
 
 
-def test_a_reason_is_a_fault_or_an_accident() -> None:
+def test_a_reason_is_a_fault_or_an_accident():
     assert not FAULTS.keys() & ACCIDENTS.keys()
     assert all(reason_of(reason) == reason for reason in (*FAULTS, *ACCIDENTS))
 
 
-def test_a_peer_cannot_make_up_reasons() -> None:
+def test_a_peer_cannot_make_up_reasons():
     traffic = VectorCounts()
     for number in range(1000):
         traffic.drop(f"reason {number}")
@@ -235,7 +233,7 @@ def test_a_peer_cannot_make_up_reasons() -> None:
 
 
 @pytest.mark.slow
-def test_every_error_about_a_vector_has_a_reason_of_the_set() -> None:
+def test_every_error_about_a_vector_has_a_reason_of_the_set():
     """What `VectorError` is raised with, as far as it is written out."""
     found = {
         call.args[0].value
@@ -250,7 +248,7 @@ def test_every_error_about_a_vector_has_a_reason_of_the_set() -> None:
 
 
 @pytest.mark.parametrize("reason", [*FAULTS, *ACCIDENTS])
-def test_every_reason_is_documented(reason: str) -> None:
+def test_every_reason_is_documented(reason):
     meaning = {**FAULTS, **ACCIDENTS}[reason]
     assert f"| `{reason}` | {meaning} |" in TABLES.read_text(encoding="utf-8")
 
@@ -264,7 +262,7 @@ numbers = st.one_of(
 
 
 @given(st.lists(numbers, max_size=60))
-def test_a_window_says_what_a_set_would(asked: list[int]) -> None:
+def test_a_window_says_what_a_set_would(asked):
     window, met, latest = ReplayWindow("B.1."), {0}, 0
     for number in asked:
         expected = ""
@@ -285,11 +283,11 @@ def test_a_window_says_what_a_set_would(asked: list[int]) -> None:
 LIFE = "B.01234567."
 
 
-def test_nothing_is_decided_at_first() -> None:
+def test_nothing_is_decided_at_first():
     assert Decisions().of("B", LIFE, 1) is None
 
 
-def test_the_latest_answers_are_given_again() -> None:
+def test_the_latest_answers_are_given_again():
     decisions = Decisions()
     decisions.decide("B", LIFE, 3, "busy")
     decisions.decide("B", LIFE, 5, "")
@@ -300,7 +298,7 @@ def test_the_latest_answers_are_given_again() -> None:
     assert decisions.of("C", LIFE, 5) is None
 
 
-def test_what_was_accepted_stays_so_when_a_later_one_is_refused() -> None:
+def test_what_was_accepted_stays_so_when_a_later_one_is_refused():
     decisions = Decisions()
     decisions.decide("B", LIFE, 3, "")
     decisions.decide("B", LIFE, 7, "digest")
@@ -308,7 +306,7 @@ def test_what_was_accepted_stays_so_when_a_later_one_is_refused() -> None:
     assert decisions.of("B", LIFE, 7) == "digest"
 
 
-def test_a_new_life_begins_anew() -> None:
+def test_a_new_life_begins_anew():
     decisions = Decisions()
     decisions.decide("B", LIFE, 3, "")
     assert decisions.of("B", "B.other.", 3) is None

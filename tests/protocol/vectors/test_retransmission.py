@@ -23,7 +23,7 @@ from tests.protocol.party import Party
 
 
 @pytest.fixture
-def party() -> Party:
+def party():
     """B takes what A sends, and its answers are lost."""
     rules = {node: {"weighting": SumWeights(conserves=True)} for node in "AB"}
     party = Party([("A", "B")], exchange="mass", overrides=rules, iterations=400)
@@ -40,7 +40,7 @@ def doubts_of(party: Party) -> Retransmitter:
     return found
 
 
-def test_waits_double_up_to_a_limit(party: Party) -> None:
+def test_waits_double_up_to_a_limit(party):
     machine, sent_s = party.members["A"].machine, [party.now]
     (doubt,) = doubts_of(party).by_peer.values()
     for _ in range(8):
@@ -53,7 +53,7 @@ def test_waits_double_up_to_a_limit(party: Party) -> None:
     assert waits[-1] == RESEND_MAX_S
 
 
-def test_an_answer_ends_it_and_the_vector_is_forgotten(party: Party) -> None:
+def test_an_answer_ends_it_and_the_vector_is_forgotten(party):
     machine = party.members["A"].machine
     (exchange,) = [doubt.out.exchange for doubt in doubts_of(party).by_peer.values()]
     ack = VectorAck(clock=9, exchange=exchange, accepted=True)
@@ -62,7 +62,7 @@ def test_an_answer_ends_it_and_the_vector_is_forgotten(party: Party) -> None:
     assert not doubts_of(party).by_peer
 
 
-def test_another_life_of_its_receiver_knows_nothing_of_it(party: Party) -> None:
+def test_another_life_of_its_receiver_knows_nothing_of_it(party):
     machine = party.members["A"].machine
     machine.handle(ev.LinkDown(peer="B"), party.now)
     assert doubts_of(party).by_peer

@@ -1,6 +1,5 @@
 """Lockstep exchanges in which nodes mix one by one, against loops, and as runs."""
 
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -21,11 +20,8 @@ from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.schema import FaultInjected, Scores, VectorMixed
 from p2pgan.sim.lockstep.exchange import Attackers, NodewiseExchange, OwnStates
-from p2pgan.sim.output import Finished
 from p2pgan.types import NETS, Net
 from tests.sim.lockstep.untrained import small_plan
-
-Simulate = Callable[..., Finished]
 
 ARRIVALS = [[1], [], [0, 3], [2]]
 CLIPPED = RobustConfig(generator="clipped-gossip")
@@ -44,7 +40,7 @@ def networks(experiment: Experiment) -> dict[Net, Tensor]:
     }
 
 
-def test_without_lies_it_is_the_product() -> None:
+def test_without_lies_it_is_the_product():
     experiment = experiment_of()
     vectors, rows = networks(experiment), mixing_rows(ARRIVALS)
     wanted = {net: matrix.clone() for net, matrix in vectors.items()}
@@ -55,7 +51,7 @@ def test_without_lies_it_is_the_product() -> None:
     assert given.w_MN.toarray() == pytest.approx(rows.w_MN.toarray()[rows.row_of_N])
 
 
-def test_only_the_chosen_network_of_the_hostile_member_is_a_lie() -> None:
+def test_only_the_chosen_network_of_the_hostile_member_is_a_lie():
     attack = AttackConfig(kind="scaled", strength=3.0, members=("3",), nets="D")
     experiment = experiment_of(attack=attack)
     vectors = networks(experiment)
@@ -68,7 +64,7 @@ def test_only_the_chosen_network_of_the_hostile_member_is_a_lie() -> None:
         torch.testing.assert_close(vectors[net][3], (x_NE[3] + x_NE[2]) / 2)  # type: ignore[index]
 
 
-def test_a_node_that_gives_a_discriminator_away_may_lie_and_who_keeps_it_does_not() -> None:
+def test_a_node_that_gives_a_discriminator_away_may_lie_and_who_keeps_it_does_not():
     attack = AttackConfig(kind="scaled", strength=3.0, members=("1", "2"))
     liars = Attackers(experiment_of(algorithm="gossip-swap", attack=attack))
     x_NE = torch.ones(4, 5)
@@ -77,7 +73,7 @@ def test_a_node_that_gives_a_discriminator_away_may_lie_and_who_keeps_it_does_no
 
 
 @pytest.mark.slow
-def test_in_a_run_a_swapped_lie_arrives(simulated: Simulate) -> None:
+def test_in_a_run_a_swapped_lie_arrives(simulated):
     """The only other node gets nothing but it."""
     settings: dict[str, Any] = {"algorithm": "gossip-swap", "nodes": 2, "iterations": 1}
     attack = AttackConfig(kind="scaled", strength=0.0, members=("1",))
@@ -86,7 +82,7 @@ def test_in_a_run_a_swapped_lie_arrives(simulated: Simulate) -> None:
     assert not discriminator.any()
 
 
-def test_a_receiver_is_pushed_away_from_the_honest_mean() -> None:
+def test_a_receiver_is_pushed_away_from_the_honest_mean():
     attack = AttackConfig(kind="dissensus", strength=1.0, members=("1",))
     experiment = experiment_of(attack=attack)
     vectors = networks(experiment)
@@ -97,7 +93,7 @@ def test_a_receiver_is_pushed_away_from_the_honest_mean() -> None:
 
 
 @pytest.mark.slow
-def test_a_run_says_who_was_hostile_and_scores_the_others(simulated: Simulate) -> None:
+def test_a_run_says_who_was_hostile_and_scores_the_others(simulated):
     attack = AttackConfig(kind="sign-flip", members=("2",))
     finished = simulated(nodes=4, attack=attack, robust=CLIPPED)
     assert finished.summary["hostile"] == ["2"]
@@ -110,7 +106,7 @@ def test_a_run_says_who_was_hostile_and_scores_the_others(simulated: Simulate) -
     assert all(lie.weight is not None and 0 < lie.weight < 0.1 for lie in lies)
 
 
-def test_several_processes_are_refused(simulated: Simulate, room: Any) -> None:
+def test_several_processes_are_refused(simulated, room):
     def run(ranks: Any) -> None:
         simulated("ranks", ranks=ranks, robust=CLIPPED)
 
@@ -118,7 +114,7 @@ def test_several_processes_are_refused(simulated: Simulate, room: Any) -> None:
         raise room(2).run(run)[0]
 
 
-def test_only_attackers_forge_their_updates_for_a_coordinator() -> None:
+def test_only_attackers_forge_their_updates_for_a_coordinator():
     plan = small_plan("algorithm=fl-gan attack.kind=scaled attack.strength=3 attack.nets=D")
     liars, ones = Attackers(plan), {net: torch.ones(3, 5) for net in NETS}
     for net in NETS:

@@ -29,7 +29,7 @@ def rows(entries: list[Entry]) -> list[tuple[str, str, str, Any]]:
     ]
 
 
-def test_an_arrival_is_sent_received_and_mixed() -> None:
+def test_an_arrival_is_sent_received_and_mixed():
     log = ExchangeLog(NODES, 7, ("G", "D"), 100)
     entries = list(log.between_nodes([[1], [], []]))
     assert rows(entries) == [
@@ -45,7 +45,7 @@ def test_an_arrival_is_sent_received_and_mixed() -> None:
     assert log.messages == 1
 
 
-def test_several_arrivals_share_the_weight() -> None:
+def test_several_arrivals_share_the_weight():
     log = ExchangeLog(NODES, 1, ("G",), 8)
     mixed = [row for row in rows(list(log.between_nodes([[1, 2], [0], []]))) if row[3]]
     assert mixed == [
@@ -56,13 +56,13 @@ def test_several_arrivals_share_the_weight() -> None:
     assert log.messages == 3
 
 
-def test_no_node_hears_anything() -> None:
+def test_no_node_hears_anything():
     log = ExchangeLog(NODES, 1, ("G",), 8)
     assert list(log.between_nodes([[], [], []])) == []
     assert log.messages == 0
 
 
-def test_the_coordinator_hears_all_and_answers_all() -> None:
+def test_the_coordinator_hears_all_and_answers_all():
     log = ExchangeLog(NODES, 1, ("G", "D"), 8)
     found = rows(list(log.through_coordinator()))
     up = [row for row in found if row[1] == "VectorMixed" and row[0] == "coordinator"]
@@ -72,7 +72,7 @@ def test_the_coordinator_hears_all_and_answers_all() -> None:
     assert log.messages == 6
 
 
-def test_a_node_that_takes_part_has_got_the_model_before_and_the_others_get_nothing() -> None:
+def test_a_node_that_takes_part_has_got_the_model_before_and_the_others_get_nothing():
     log = ExchangeLog(NODES, 1, ("G", "D"), 8)
     entries = list(log.through_coordinator({0: 0.25, 2: 0.75}))
     assert [row for row in rows(entries) if row[1] == "VectorMixed"] == [
@@ -84,7 +84,7 @@ def test_a_node_that_takes_part_has_got_the_model_before_and_the_others_get_noth
     assert log.messages == 4
 
 
-def test_where_all_take_part_the_mean_goes_back_at_once() -> None:
+def test_where_all_take_part_the_mean_goes_back_at_once():
     log = ExchangeLog(NODES, 1, ("G", "D"), 8)
     entries = list(log.through_coordinator({0: 0.25, 1: 0.25, 2: 0.5}))
     mixed = [row for row in rows(entries) if row[1] == "VectorMixed"]
@@ -95,7 +95,7 @@ def test_where_all_take_part_the_mean_goes_back_at_once() -> None:
     assert log.messages == 6
 
 
-def test_exchanges_have_ids_of_their_own() -> None:
+def test_exchanges_have_ids_of_their_own():
     names = []
     for round_ in (1, 2):
         for net in NETS:
@@ -105,7 +105,7 @@ def test_exchanges_have_ids_of_their_own() -> None:
     assert len(set(names)) == len(names) == 4 * 9
 
 
-def test_a_pair_that_is_judged_adopted_or_dropped_was_sent_and_received() -> None:
+def test_a_pair_that_is_judged_adopted_or_dropped_was_sent_and_received():
     log = ExchangeLog(NODES, 3, NETS, 8)
     judged = list(log.judged(0, 1, 4.5))
     adopted = list(log.adopted(0, 2))
@@ -128,7 +128,7 @@ def test_a_pair_that_is_judged_adopted_or_dropped_was_sent_and_received() -> Non
     assert dropped[-1][1].reason == "not better"
 
 
-def test_weights_of_a_matrix_are_told() -> None:
+def test_weights_of_a_matrix_are_told():
     log = ExchangeLog(NODES, 1, ("G",), 8, "mass")
     weights = csr_array(np.array([[0.7, 0.3, 0.0], [0.0, 1.0, 0.0], [0.1, 0.2, 0.7]]))
     found = list(log.between_nodes([[1], [], [0, 1]], Rows(weights, np.arange(3))))
@@ -140,7 +140,7 @@ def test_weights_of_a_matrix_are_told() -> None:
     ]
 
 
-def test_a_pair_is_a_request_and_an_answer() -> None:
+def test_a_pair_is_a_request_and_an_answer():
     log = ExchangeLog(NODES, 2, ("G", "D"), 8)
     entries = list(log.between_pairs([[2], [], [0]]))
     purposes = [getattr(body, "purpose", None) for _, body in entries]

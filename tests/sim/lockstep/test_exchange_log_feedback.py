@@ -1,7 +1,6 @@
 """`gossip-feedback` in lockstep: who is asked, what is counted, and what comes of it."""
 
 from collections import Counter
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -22,15 +21,13 @@ from p2pgan.record.traffic import measure
 from p2pgan.sim.lockstep.exchange import FeedbackRequests
 from p2pgan.sim.output import Finished
 
-Simulate = Callable[..., Finished]
-
 NODES, ITERATIONS, EVERY = 4, 6, 3
 IMAGES, LOGITS = 4 * 16 * 64, 4 * 16
 """Bytes of a batch of `mlp-digits`, and of its logits."""
 
 
 @pytest.fixture
-def asking(simulated: Simulate) -> Simulate:
+def asking(simulated):
     def run(name: str = "run", **settings: Any) -> Finished:
         defaults = {
             "algorithm": "gossip-feedback",
@@ -50,7 +47,7 @@ def generator(finished: Finished, node: str) -> torch.Tensor:
 
 
 @pytest.mark.slow
-def test_images_and_answers_are_counted(asking: Simulate) -> None:
+def test_images_and_answers_are_counted(asking):
     """Two neighbors are asked in every iteration; generators go on their way as well."""
     finished = asking()
     sent: Counter[str] = Counter()
@@ -72,14 +69,14 @@ def test_images_and_answers_are_counted(asking: Simulate) -> None:
 
 
 @pytest.mark.slow
-def test_the_same_seed_is_the_same_run_and_rules_differ(asking: Simulate) -> None:
+def test_the_same_seed_is_the_same_run_and_rules_differ(asking):
     one, again = asking("one"), asking("again")
     other = asking("other", judges=JudgesConfig(rule="mean"))
     assert torch.equal(generator(one, "1"), generator(again, "1"))
     assert not torch.equal(generator(one, "1"), generator(other, "1"))
 
 
-def test_a_node_that_has_one_neighbor_asks_it_for_all() -> None:
+def test_a_node_that_has_one_neighbor_asks_it_for_all():
     """In a star the leaves have no node but the centre, which answers one of them at a time."""
     config = RunConfig(algorithm="gossip-feedback", nodes=4, overlay="star", device="cpu")
     experiment = prepare(config, Path())
@@ -97,7 +94,7 @@ def test_a_node_that_has_one_neighbor_asks_it_for_all() -> None:
     assert turns.weights_TN[0].tolist() == sizes
 
 
-def test_daemons_refuse_it_with_a_hint() -> None:
+def test_daemons_refuse_it_with_a_hint():
     experiment = prepare(RunConfig(algorithm="gossip-feedback", device="cpu"), Path())
     with pytest.raises(ConfigError, match="nodes that step together") as caught:
         check_algorithm(experiment)
@@ -110,9 +107,7 @@ def test_daemons_refuse_it_with_a_hint() -> None:
         ("sim.lockstep.gossip.ASKING_NODES_MAX", {"algorithm": "gossip-feedback"}),
     ],
 )
-def test_too_many_nodes_for_a_quadratic_step_are_refused(
-    simulated: Simulate, monkeypatch: pytest.MonkeyPatch, limit: str, settings: dict[str, str]
-) -> None:
+def test_too_many_nodes_for_a_quadratic_step_are_refused(simulated, monkeypatch, limit, settings):
     monkeypatch.setattr(f"p2pgan.{limit}", 3)
     with pytest.raises(ConfigError, match="at most 3 nodes"):
         simulated("run", nodes=4, **settings)

@@ -1,6 +1,5 @@
 """Exchanges of rounded networks in lockstep: those of the wire, computed for all nodes at once."""
 
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -38,7 +37,7 @@ def lossy(experiment: Experiment) -> LossyExchange:
 
 @pytest.mark.parametrize("format_", ["bfloat16", "int8"])
 @pytest.mark.parametrize("moments", ["stay", "travel"])
-def test_every_node_has_its_own_networks_as_they_are(format_: Any, moments: Any) -> None:
+def test_every_node_has_its_own_networks_as_they_are(format_, moments):
     """Against a loop over the nodes: who hears no node keeps its networks to the last digit."""
     experiment = experiment_of(
         codec=CodecConfig(format=format_), exchange=ExchangeConfig(moments=moments)
@@ -53,7 +52,7 @@ def test_every_node_has_its_own_networks_as_they_are(format_: Any, moments: Any)
     torch.testing.assert_close(vectors_NE, torch.stack(wanted), rtol=1e-5, atol=1e-7)
 
 
-def test_swapped_networks_are_rounded_once() -> None:
+def test_swapped_networks_are_rounded_once():
     """With all that matters of Adam's moments, and no feedback."""
     experiment = experiment_of(
         algorithm="gossip-swap",
@@ -71,7 +70,7 @@ def test_swapped_networks_are_rounded_once() -> None:
     assert torch.equal(vectors_NE[:2], told_NE[:2])
 
 
-def test_a_network_that_has_diverged_is_at_one_node_after_a_swap() -> None:
+def test_a_network_that_has_diverged_is_at_one_node_after_a_swap():
     experiment = experiment_of(algorithm="gossip-swap", codec=CodecConfig(format="int8"))
     vectors_NE = networks(experiment)
     vectors_NE[0] = torch.nan
@@ -79,7 +78,7 @@ def test_a_network_that_has_diverged_is_at_one_node_after_a_swap() -> None:
     assert vectors_NE.isfinite().all(1).tolist() == [True, False, True, True]
 
 
-def test_what_is_exact_is_mixed_as_it_is() -> None:
+def test_what_is_exact_is_mixed_as_it_is():
     experiment = experiment_of(codec=CodecConfig())
     vectors_NE = networks(experiment)
     wanted_NE = vectors_NE.clone()
@@ -89,7 +88,7 @@ def test_what_is_exact_is_mixed_as_it_is() -> None:
 
 
 @pytest.mark.slow
-def test_two_nodes_that_keep_exchanging_meet_with_feedback() -> None:
+def test_two_nodes_that_keep_exchanging_meet_with_feedback():
     """Their difference is far below a step of the format, and both still come to the mean."""
     ends = {}
     for feedback in (False, True):
@@ -105,7 +104,7 @@ def test_two_nodes_that_keep_exchanging_meet_with_feedback() -> None:
     assert ends[True] < ends[False]
 
 
-def test_two_ranks_tell_each_other_what_one_process_does(room: Callable[[int], Any]) -> None:
+def test_two_ranks_tell_each_other_what_one_process_does(room):
     """With feedback, of which each rank keeps that of its own nodes."""
     experiment = experiment_of(codec=CodecConfig(format="int8", feedback=True))
     vectors_NE, alone = networks(experiment), lossy(experiment)

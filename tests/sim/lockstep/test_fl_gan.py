@@ -130,13 +130,7 @@ def run_with(engine: str, simulated: Simulate, room: RoomOf, **settings: Any) ->
 
 @pytest.mark.parametrize("engine", ["alone", "pool", "ranks"])
 @pytest.mark.parametrize("case", CASES, ids=str)
-def test_the_engine_is_one_worker_after_the_other(
-    simulated: Simulate,
-    room: RoomOf,
-    monkeypatch: pytest.MonkeyPatch,
-    case: Case,
-    engine: str,
-) -> None:
+def test_the_engine_is_one_worker_after_the_other(simulated, room, monkeypatch, case, engine):
     if engine == "pool":
         if not sys.platform.startswith("linux"):
             pytest.skip("no forks here")
@@ -149,7 +143,7 @@ def test_the_engine_is_one_worker_after_the_other(
             assert np.sqrt((difference**2).mean()) < TOLERANCE
 
 
-def test_robust_rules_need_all_vectors_wherever_they_are(simulated: Simulate, room: RoomOf) -> None:
+def test_robust_rules_need_all_vectors_wherever_they_are(simulated, room):
     robust = RobustConfig(generator="geometric-median", discriminator="multi-krum:1,3")
     settings = SETTINGS | {"robust": robust}
     one = simulated("one", **settings)
@@ -160,7 +154,7 @@ def test_robust_rules_need_all_vectors_wherever_they_are(simulated: Simulate, ro
     assert one.summary["consensus"] == {"g": 0, "d": 0}
 
 
-def test_the_cases_differ_by_far_more_than_the_tolerance() -> None:
+def test_the_cases_differ_by_far_more_than_the_tolerance():
     for i, one in enumerate(CASES):
         for other in CASES[:i]:
             difference = by_hand(one)["G"] - by_hand(other)["G"]
@@ -168,18 +162,18 @@ def test_the_cases_differ_by_far_more_than_the_tolerance() -> None:
 
 
 @pytest.mark.always
-def test_shards_of_the_cases_are_unequal() -> None:
+def test_shards_of_the_cases_are_unequal():
     sizes = [len(shard) for shard in experiment_of(CASES[0]).shards.values()]
     assert max(sizes) > 2 * min(sizes)
 
 
-def test_two_runs_of_one_seed_are_the_same_to_the_bit(simulated: Simulate) -> None:
+def test_two_runs_of_one_seed_are_the_same_to_the_bit(simulated):
     one, other = (simulated(name, **settings_of(CASES[1])) for name in ("one", "other"))
     assert all(torch.equal(saved(one, 0)[net], saved(other, 0)[net]) for net in NETS)
     assert one.summary["scores"] == other.summary["scores"]
 
 
-def test_all_with_equal_shards_are_the_uniform_mean_to_the_bit(simulated: Simulate) -> None:
+def test_all_with_equal_shards_are_the_uniform_mean_to_the_bit(simulated):
     """1,600 images over 5 nodes: 320 each."""
     settings = SETTINGS | {"partition": "iid"}
     by_samples = simulated("samples", **settings, fl=FederatedConfig(weighting="samples"))
@@ -187,7 +181,7 @@ def test_all_with_equal_shards_are_the_uniform_mean_to_the_bit(simulated: Simula
     assert all(torch.equal(saved(by_samples, 3)[net], saved(uniform, 3)[net]) for net in NETS)
 
 
-def test_what_is_sent_makes_no_difference_in_lockstep(simulated: Simulate) -> None:
+def test_what_is_sent_makes_no_difference_in_lockstep(simulated):
     one, other = (
         simulated(send, **SETTINGS, fl=FederatedConfig(send=send, fraction=0.5))
         for send in ("weights", "deltas")
@@ -199,8 +193,8 @@ def test_what_is_sent_makes_no_difference_in_lockstep(simulated: Simulate) -> No
 @pytest.mark.parametrize("engine", ["alone", "ranks"])
 @pytest.mark.parametrize(("limit", "least", "most"), [(256.0, 0.0, 1e-5), (1e5, 1e-5, 1e-2)])
 def test_masks_that_cancel_leave_the_rounding_of_fixed_point(
-    simulated: Simulate, room: RoomOf, engine: str, limit: float, least: float, most: float
-) -> None:
+    simulated, room, engine, limit, least, most
+):
     """The usual one, and a coarse one that shows."""
     plain = simulated("plain", **SETTINGS)
     fl = FederatedConfig(secure=True, secure_limit=limit)
@@ -209,7 +203,7 @@ def test_masks_that_cancel_leave_the_rounding_of_fixed_point(
     assert least < float(difference.square().mean().sqrt()) < most
 
 
-def test_traffic_is_that_of_the_selected(simulated: Simulate) -> None:
+def test_traffic_is_that_of_the_selected(simulated):
     """The model to each of them, and its update back."""
     case = CASES[0]
     finished, chosen = simulated(**settings_of(case)), chosen_rounds(case[0])
@@ -228,7 +222,7 @@ def test_traffic_is_that_of_the_selected(simulated: Simulate) -> None:
     ]
 
 
-def test_weights_of_the_selected_are_on_record(simulated: Simulate) -> None:
+def test_weights_of_the_selected_are_on_record(simulated):
     case = CASES[0]
     finished, experiment = simulated(**settings_of(case)), experiment_of(case)
     mixed = [
@@ -245,7 +239,7 @@ def test_weights_of_the_selected_are_on_record(simulated: Simulate) -> None:
     assert mixed == wanted
 
 
-def test_a_node_that_stood_still_finished_no_round(simulated: Simulate) -> None:
+def test_a_node_that_stood_still_finished_no_round(simulated):
     """Iterations are the node's own; scores belong to the networks that all of them hold."""
     case = CASES[0]
     finished, chosen = simulated(**settings_of(case)), chosen_rounds(case[0])
@@ -271,16 +265,14 @@ def test_a_node_that_stood_still_finished_no_round(simulated: Simulate) -> None:
     assert np.isfinite(losses).all()
 
 
-def test_speed_counts_the_iterations_that_were_made(simulated: Simulate) -> None:
+def test_speed_counts_the_iterations_that_were_made(simulated):
     finished = simulated(**settings_of(CASES[0]))
     speed = finished.summary["speed"]
     busy_s = speed["train_s"] + speed["exchange_s"]
     assert speed["node_iterations_per_s"] * busy_s == pytest.approx(3 * ROUNDS * EVERY)
 
 
-def test_a_node_that_stands_still_draws_nothing(
-    simulated: Simulate, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_node_that_stands_still_draws_nothing(simulated, monkeypatch):
     """Neither images nor latents, so that a worker's streams do not depend on the others."""
     taken: Counter[int] = Counter()
     usual = ShardBatches.__call__
@@ -296,7 +288,7 @@ def test_a_node_that_stands_still_draws_nothing(
     assert taken == {node: rounds * EVERY for node, rounds in wanted.items()}
 
 
-def test_all_of_a_few_are_all(simulated: Simulate) -> None:
+def test_all_of_a_few_are_all(simulated):
     """0.99 of 5 is 5: with the records of a whole round, the mean sent back at its end."""
     whole = simulated("whole", **SETTINGS)
     nearly = simulated("nearly", **SETTINGS, fl=FederatedConfig(fraction=0.99))
@@ -309,7 +301,7 @@ def test_all_of_a_few_are_all(simulated: Simulate) -> None:
     assert told[0][:6] == [*[(str(i), "coordinator") for i in range(5)], ("coordinator", "0")]
 
 
-def test_all_nodes_get_the_coordinators_running_mean(simulated: Simulate) -> None:
+def test_all_nodes_get_the_coordinators_running_mean(simulated):
     settings = SETTINGS | {"train": TrainConfig(ema=0.9)}
     finished = simulated(**settings, fl=FederatedConfig(fraction=0.6))
     first, *others = (load(finished.directory.checkpoint(str(n)), PAIR) for n in range(NODES))
@@ -317,7 +309,7 @@ def test_all_nodes_get_the_coordinators_running_mean(simulated: Simulate) -> Non
     assert not torch.equal(first.generator, first.vectors["G"])
 
 
-def test_an_interrupted_run_says_what_was_made(simulated: Simulate) -> None:
+def test_an_interrupted_run_says_what_was_made(simulated):
     def stop(simulation: Lockstep) -> None:
         if simulation.round == 2:
             raise KeyboardInterrupt

@@ -2,7 +2,6 @@
 
 import math
 from collections import Counter
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +33,6 @@ from tests.sim.lockstep.untrained import Drifting, drifted, engine, levels
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
 
 SETTINGS: dict[str, Any] = {
     "nodes": 3,
@@ -59,7 +57,7 @@ def vectors(finished: Finished, node: int) -> dict[str, torch.Tensor]:
     return {str(net): saved[net] for net in NETS}
 
 
-def test_two_gossiping_nodes_that_must_exchange_are_fl_gan(simulated: Simulate) -> None:
+def test_two_gossiping_nodes_that_must_exchange_are_fl_gan(simulated):
     """The thesis's n = 2: averaging with the only peer is the coordinator's mean, bit for bit."""
     forced = ExchangeConfig(fixed_points=False)
     gossip = simulated("gossip", nodes=2, exchange=forced)
@@ -70,7 +68,7 @@ def test_two_gossiping_nodes_that_must_exchange_are_fl_gan(simulated: Simulate) 
     assert gossip.summary["consensus"] == {"g": 0, "d": 0}
 
 
-def test_fl_gan_ends_in_agreement_and_standalone_does_not(simulated: Simulate) -> None:
+def test_fl_gan_ends_in_agreement_and_standalone_does_not(simulated):
     assert simulated("fl", algorithm="fl-gan").summary["consensus"]["g"] < 1e-5
     alone = simulated("alone", algorithm="standalone").summary["consensus"]
     gossip = simulated("gossip").summary["consensus"]
@@ -78,14 +76,14 @@ def test_fl_gan_ends_in_agreement_and_standalone_does_not(simulated: Simulate) -
 
 
 @pytest.mark.parametrize("algorithm", ["standalone", "centralised"])
-def test_a_node_that_exchanges_nothing_sends_nothing(simulated: Simulate, algorithm: str) -> None:
+def test_a_node_that_exchanges_nothing_sends_nothing(simulated, algorithm):
     finished = simulated(algorithm=algorithm)
     assert bodies(finished, VectorSent) == []
     traffic = finished.summary["traffic"]
     assert (traffic["messages"], traffic["bytes_total"], traffic["bytes_per_node"]) == (0, 0, 0)
 
 
-def test_standalone_nodes_train_as_if_no_other_node_were_there(simulated: Simulate) -> None:
+def test_standalone_nodes_train_as_if_no_other_node_were_there(simulated):
     """Rounds of another length change nothing where nothing is exchanged."""
     short = simulated("short", algorithm="standalone")
     long = simulated("long", algorithm="standalone", exchange_every=40)
@@ -103,9 +101,7 @@ FORCED = ExchangeConfig(fixed_points=False)
         ("fl-gan", 2 * 3 * 4, SIZE_BYTES["G"] + SIZE_BYTES["D"]),
     ],
 )
-def test_traffic_of_whole_pairs(
-    simulated: Simulate, algorithm: str, messages: int, each: int
-) -> None:
+def test_traffic_of_whole_pairs(simulated, algorithm, messages, each):
     finished = simulated(algorithm=algorithm, exchange=FORCED)
     traffic = finished.summary["traffic"]
     assert traffic["messages"] == messages == len(bodies(finished, VectorSent))
@@ -114,7 +110,7 @@ def test_traffic_of_whole_pairs(
     assert {body.bytes for _, body in bodies(finished, VectorSent)} == {each}
 
 
-def test_traffic_of_independent_networks(simulated: Simulate) -> None:
+def test_traffic_of_independent_networks(simulated):
     finished = simulated(algorithm="gossip-ind", exchange=FORCED, nodes=5)
     sent = [body for _, body in bodies(finished, VectorSent)]
     assert Counter(tuple(body.nets) for body in sent) == {("G",): 20, ("D",): 20}
@@ -131,7 +127,7 @@ def test_traffic_of_independent_networks(simulated: Simulate) -> None:
     "algorithm", ["gossip", "gossip-ind", "gosgd", "push-sum", "ad-psgd", "fl-gan"]
 )
 @pytest.mark.parametrize("draw", ["permutation", "push"])
-def test_every_vector_arrives_and_is_mixed(simulated: Simulate, algorithm: str, draw: str) -> None:
+def test_every_vector_arrives_and_is_mixed(simulated, algorithm, draw):
     exchange = ExchangeConfig(draw=draw)  # type: ignore[arg-type]
     finished = simulated(algorithm=algorithm, exchange=exchange)
     sent = {body.exchange: (node, body.peer) for node, body in bodies(finished, VectorSent)}
@@ -143,14 +139,14 @@ def test_every_vector_arrives_and_is_mixed(simulated: Simulate, algorithm: str, 
     assert all(body.staleness_rounds == 0 for _, body in bodies(finished, VectorMixed))
 
 
-def test_vectors_travel_along_edges_only(simulated: Simulate) -> None:
+def test_vectors_travel_along_edges_only(simulated):
     finished = simulated(nodes=4, overlay="ring", iterations=100, exchange_every=5)
     pairs = {(node, body.peer) for node, body in bodies(finished, VectorSent)}
     assert pairs <= {(str(i), str((i + step) % 4)) for i in range(4) for step in (1, -1)}
     assert len(pairs) > 4
 
 
-def test_every_node_tells_its_story(simulated: Simulate) -> None:
+def test_every_node_tells_its_story(simulated):
     finished = simulated()
     by_node: dict[str, list[Any]] = {}
     for record in read(finished.directory.events):
@@ -167,7 +163,7 @@ def test_every_node_tells_its_story(simulated: Simulate) -> None:
     assert (kinds["round_finished"], kinds["scores"]) == (4, 2)
 
 
-def test_the_distance_of_every_generator_is_on_record(simulated: Simulate) -> None:
+def test_the_distance_of_every_generator_is_on_record(simulated):
     finished = simulated()
     (_, first), (_, last) = bodies(finished, Consensus)
     rows = torch.stack([vectors(finished, node)["G"] for node in range(3)]).double()
@@ -181,9 +177,7 @@ def test_the_distance_of_every_generator_is_on_record(simulated: Simulate) -> No
 @pytest.mark.parametrize(
     ("algorithm", "nodes"), [("gossip", ["0", "2"]), ("md-gan", ["coordinator"])]
 )
-def test_images_are_saved_whenever_nodes_are_scored(
-    simulated: Simulate, algorithm: str, nodes: list[str]
-) -> None:
+def test_images_are_saved_whenever_nodes_are_scored(simulated, algorithm, nodes):
     """Those of the end are what the saved generator makes."""
     finished = simulated(algorithm=algorithm, samples=SamplesConfig(images=4, nodes=2))
     saved = bodies(finished, SamplesSaved)
@@ -195,7 +189,7 @@ def test_images_are_saved_whenever_nodes_are_scored(
         assert (finished.directory.path / body.path).is_file()
 
 
-def test_the_quality_is_on_record_once_at_the_end(simulated: Simulate) -> None:
+def test_the_quality_is_on_record_once_at_the_end(simulated):
     """Of the nodes asked for; the rest of the run is as without."""
     score = ScoreConfig(samples=50, every=2, final_samples=60, final_nodes=2)
     finished = simulated("measured", score=score)
@@ -215,7 +209,7 @@ def test_the_quality_is_on_record_once_at_the_end(simulated: Simulate) -> None:
     assert torch.equal(vectors(plain, 0)["G"], vectors(finished, 0)["G"])
 
 
-def test_the_quality_is_in_the_summary_with_its_floor(simulated: Simulate) -> None:
+def test_the_quality_is_in_the_summary_with_its_floor(simulated):
     score = ScoreConfig(samples=50, every=2, final_samples=60, final_nodes=2)
     finished = simulated(score=score)
     quality, records = finished.summary["quality"], [b for _, b in bodies(finished, Quality)]
@@ -230,7 +224,7 @@ def test_the_quality_is_in_the_summary_with_its_floor(simulated: Simulate) -> No
     assert quality["real"]["fid"] < quality["fid"]["min"]
 
 
-def test_an_interrupted_run_is_not_measured(simulated: Simulate) -> None:
+def test_an_interrupted_run_is_not_measured(simulated):
     def stop(simulation: Lockstep) -> None:
         if simulation.round == 3:
             raise KeyboardInterrupt
@@ -241,7 +235,7 @@ def test_an_interrupted_run_is_not_measured(simulated: Simulate) -> None:
     assert bodies(finished, Quality) == []
 
 
-def test_a_run_can_be_measured_more_than_once(simulated: Simulate) -> None:
+def test_a_run_can_be_measured_more_than_once(simulated):
     """Before and after a last step, say; the summary has the last one."""
 
     def look(simulation: Lockstep) -> None:
@@ -273,7 +267,7 @@ def replayed(finished: Finished, nodes: int) -> np.ndarray:
 
 @pytest.mark.parametrize("algorithm", ["gosgd", "push-sum"])
 @pytest.mark.parametrize("fanout", [1, 2])
-def test_weights_travel_in_lockstep(simulated: Simulate, algorithm: str, fanout: int) -> None:
+def test_weights_travel_in_lockstep(simulated, algorithm, fanout):
     exchange = ExchangeConfig(fanout=fanout, probability=0.8)
     finished = simulated(algorithm=algorithm, nodes=5, iterations=80, exchange=exchange)
     weights_N = replayed(finished, 5)
@@ -283,7 +277,7 @@ def test_weights_travel_in_lockstep(simulated: Simulate, algorithm: str, fanout:
     assert {body.purpose for _, body in bodies(finished, VectorSent)} == {purpose}
 
 
-def test_pairs_in_lockstep_ask_and_answer(simulated: Simulate) -> None:
+def test_pairs_in_lockstep_ask_and_answer(simulated):
     """Two nodes that are always paired are FL-GAN, as the thesis has it of gossip."""
     finished = simulated("pairs", algorithm="ad-psgd", nodes=2)
     sent = [(body.purpose, node, body.peer) for node, body in bodies(finished, VectorSent)]
@@ -295,7 +289,7 @@ def test_pairs_in_lockstep_ask_and_answer(simulated: Simulate) -> None:
 
 
 @pytest.mark.parametrize("algorithm", ["gosgd", "push-sum", "ad-psgd"])
-def test_the_last_step_averages_plainly(simulated: Simulate, algorithm: str) -> None:
+def test_the_last_step_averages_plainly(simulated, algorithm):
     finished = simulated(algorithm=algorithm, final="average")
     averaged = [b for _, b in bodies(finished, VectorMixed) if b.purpose == "average"]
     assert averaged
@@ -305,7 +299,7 @@ def test_the_last_step_averages_plainly(simulated: Simulate, algorithm: str) -> 
 
 
 @pytest.mark.parametrize("algorithm", ["gossip-ind", "push-sum"])
-def test_a_node_that_has_hardly_moved_sends_nothing(simulated: Simulate, algorithm: str) -> None:
+def test_a_node_that_has_hardly_moved_sends_nothing(simulated, algorithm):
     """Until the last step, in which every node sends."""
 
     def sent(threshold: float, **settings: Any) -> list[Any]:
@@ -321,7 +315,7 @@ def test_a_node_that_has_hardly_moved_sends_nothing(simulated: Simulate, algorit
     assert {body.purpose for body in sent(10.0, final="average")} == {"average"}
 
 
-def test_ranks_know_who_has_news(room: Callable[[int], Any], simulated: Simulate) -> None:
+def test_ranks_know_who_has_news(room, simulated):
     exchange = ExchangeConfig(threshold=0.08)
     alone = simulated("alone", exchange=exchange)
     first, *_ = room(2).run(lambda ranks: simulated("two", ranks=ranks, exchange=exchange))

@@ -1,8 +1,6 @@
 """The last step in lockstep: what the nodes hold after it, and what the log says of it."""
 
-from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -37,14 +35,13 @@ from tests.sim.lockstep.untrained import all_nodes, drifted, levels
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
 
 PAIR = model("mlp-digits")
 EMA = TrainConfig(ema=0.9)
 
 
 @pytest.fixture
-def simulated(simulated: Simulate) -> Simulate:
+def simulated(simulated):
     """Four short rounds: a last step only needs nodes that differ."""
     return partial(simulated, iterations=8, exchange_every=2)
 
@@ -61,7 +58,7 @@ def vectors(finished: Finished, node: int) -> dict[str, torch.Tensor]:
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "standalone"])
 @pytest.mark.parametrize("draw", ["permutation", "push"])
-def test_all_hold_one_pair_of_the_training(simulated: Simulate, algorithm: str, draw: str) -> None:
+def test_all_hold_one_pair_of_the_training(simulated, algorithm, draw):
     exchange = ExchangeConfig(draw=draw)  # type: ignore[arg-type]
     settings: dict[str, Any] = {"algorithm": algorithm, "exchange": exchange, "nodes": 4}
     plain = simulated("plain", **settings)
@@ -79,7 +76,7 @@ def test_all_hold_one_pair_of_the_training(simulated: Simulate, algorithm: str, 
     assert final.summary["rounds"] == plain.summary["rounds"]
 
 
-def test_the_winner_is_the_best_by_all_votes(simulated: Simulate) -> None:
+def test_the_winner_is_the_best_by_all_votes(simulated):
     final = simulated(nodes=4, final="agree")
     votes = Book()
     for judge, body in bodies(final, VectorJudged):
@@ -93,7 +90,7 @@ def test_the_winner_is_the_best_by_all_votes(simulated: Simulate) -> None:
         assert (body.origin, body.votes, body.merit) == (best.origin, 3, best.score)
 
 
-def test_every_pair_ends_somewhere_and_is_counted(simulated: Simulate) -> None:
+def test_every_pair_ends_somewhere_and_is_counted(simulated):
     final = simulated(nodes=4, final="agree", exchange=ExchangeConfig(draw="push", fanout=2))
     sent = [body for _, body in bodies(final, VectorSent)]
     ends = [
@@ -120,9 +117,7 @@ def test_every_pair_ends_somewhere_and_is_counted(simulated: Simulate) -> None:
     assert f" {logged.judged} judged, " in summary_text(logged)
 
 
-def test_books_stay_at_home_while_pairs_are_judged(
-    simulated: Simulate, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_books_stay_at_home_while_pairs_are_judged(simulated, monkeypatch):
     """As between daemons: counting begins when all votes are given."""
     judges: dict[int, set[str]] = {}
 
@@ -142,7 +137,7 @@ def test_books_stay_at_home_while_pairs_are_judged(
     assert len(judges[max(judges)]) == 7
 
 
-def test_scores_after_the_step_are_the_last_and_end_the_curve(simulated: Simulate) -> None:
+def test_scores_after_the_step_are_the_last_and_end_the_curve(simulated):
     final = simulated(final="agree")
     marks = [body.after for _, body in bodies(final, Scores)]
     assert marks == [None] * 6 + ["agree"] * 3
@@ -153,7 +148,7 @@ def test_scores_after_the_step_are_the_last_and_end_the_curve(simulated: Simulat
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind"])
-def test_averaging_ends_nearly_equal(simulated: Simulate, algorithm: str) -> None:
+def test_averaging_ends_nearly_equal(simulated, algorithm):
     final = simulated(nodes=4, algorithm=algorithm, final="average")
     told = final.summary["final"]
     assert (told["step"], told["agreed"], told["origin"]) == ("average", None, None)
@@ -167,9 +162,7 @@ def test_averaging_ends_nearly_equal(simulated: Simulate, algorithm: str) -> Non
 
 @pytest.mark.parametrize("step", ["agree", "average"])
 @pytest.mark.parametrize(("algorithm", "nodes"), [("fl-gan", 3), ("centralised", 3), ("gossip", 1)])
-def test_where_all_are_equal_nothing_is_done(
-    simulated: Simulate, step: str, algorithm: str, nodes: int
-) -> None:
+def test_where_all_are_equal_nothing_is_done(simulated, step, algorithm, nodes):
     plain = simulated("plain", algorithm=algorithm, nodes=nodes)
     final = simulated("final", algorithm=algorithm, nodes=nodes, final=step)
     told = final.summary["final"]
@@ -180,18 +173,14 @@ def test_where_all_are_equal_nothing_is_done(
 
 
 @pytest.mark.parametrize(("algorithm", "nodes"), [("centralised", 3), ("gossip", 1)])
-def test_a_step_that_is_not_taken_publishes_nothing(
-    simulated: Simulate, algorithm: str, nodes: int
-) -> None:
+def test_a_step_that_is_not_taken_publishes_nothing(simulated, algorithm, nodes):
     settings: dict[str, Any] = {"algorithm": algorithm, "nodes": nodes, "train": EMA}
     plain, final = simulated("plain", **settings), simulated("final", final="agree", **settings)
     assert final.summary["final"]["rounds"] == 0
     assert torch.equal(vectors(plain, 0)["G"], vectors(final, 0)["G"])
 
 
-def test_a_failure_in_the_step_loses_no_training(
-    simulated: Simulate, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_a_failure_in_the_step_loses_no_training(simulated, monkeypatch, tmp_path):
     def fail(*_: Any) -> float:
         raise MemoryError
 
@@ -204,7 +193,7 @@ def test_a_failure_in_the_step_loses_no_training(
         assert torch.equal(saved.vectors["G"], vectors(plain, node)["G"])
 
 
-def test_an_interrupted_averaging_is_scored_as_it_is_saved(simulated: Simulate) -> None:
+def test_an_interrupted_averaging_is_scored_as_it_is_saved(simulated):
     def interrupt(simulation: Lockstep) -> None:
         if simulation.last_rounds == 2:
             raise KeyboardInterrupt
@@ -217,9 +206,7 @@ def test_an_interrupted_averaging_is_scored_as_it_is_saved(simulated: Simulate) 
 
 
 @pytest.mark.parametrize("step", ["agree", "average"])
-def test_several_ranks_take_the_same_step(
-    simulated: Simulate, room: Callable[[int], Any], step: str
-) -> None:
+def test_several_ranks_take_the_same_step(simulated, room, step):
     settings: dict[str, Any] = {
         "nodes": 5,
         "final": step,
@@ -238,7 +225,7 @@ def test_several_ranks_take_the_same_step(
 
 
 @pytest.mark.parametrize("step", ["agree", "average"])
-def test_an_interrupt_amid_the_step_keeps_what_there_is(simulated: Simulate, step: str) -> None:
+def test_an_interrupt_amid_the_step_keeps_what_there_is(simulated, step):
     def interrupt(simulation: Lockstep) -> None:
         if simulation.last_rounds == 2:
             raise KeyboardInterrupt
@@ -254,7 +241,7 @@ def test_an_interrupt_amid_the_step_keeps_what_there_is(simulated: Simulate, ste
     assert final.summary["iterations"] == plain.summary["iterations"]
 
 
-def test_a_diverged_node_takes_over_from_the_others(simulated: Simulate) -> None:
+def test_a_diverged_node_takes_over_from_the_others(simulated):
     def diverge(simulation: Lockstep) -> None:
         if simulation.round == simulation.experiment.rounds and not simulation.last_rounds:
             simulation.cohort.vectors["G"][1] = float("nan")

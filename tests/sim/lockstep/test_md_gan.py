@@ -23,7 +23,6 @@ from p2pgan.config.training import TrainConfig as Train
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.layers import Linear
 from p2pgan.gan.md_gan import kept_values
-from p2pgan.gan.model import Model
 from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.networks import Network
 from p2pgan.mixing.coordinator import first_places, moved
@@ -38,7 +37,6 @@ from tests.sim.lockstep.untrained import engine
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
 
 PAIR = model("mlp-digits")
 THETA = PAIR.discriminator.size
@@ -87,7 +85,7 @@ def parties_of(**settings: Any) -> Parties:
 # -- the game, again and in other shapes ---------------------------------------------------------
 
 
-def test_a_node_that_has_nowhere_to_go_keeps_its_moments(split: Simulate) -> None:
+def test_a_node_that_has_nowhere_to_go_keeps_its_moments(split):
     """`md.moments` is about discriminators that move."""
     runs = [split(moments, nodes=1, md=Split(moments=moments)) for moments in ("travel", "reset")]
     ends = [saved(finished, COORDINATOR).vectors["G"] for finished in runs]
@@ -97,7 +95,7 @@ def test_a_node_that_has_nowhere_to_go_keeps_its_moments(split: Simulate) -> Non
 @pytest.mark.always
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="no CUDA device")
 @pytest.mark.parametrize("asynchronous", [False, True])
-def test_a_gpu_computes_what_a_cpu_does(split: Simulate, asynchronous: bool) -> None:
+def test_a_gpu_computes_what_a_cpu_does(split, asynchronous):
     md = Split(discriminators=3, share=0.5, asynchronous=asynchronous)
     ends = [
         saved(split(device, device=device, nodes=4, md=md), COORDINATOR).vectors["G"]
@@ -122,13 +120,13 @@ KINDS: dict[str, dict[str, Any]] = {
 }
 
 
-def test_another_seed_is_another_run(split: Simulate) -> None:
+def test_another_seed_is_another_run(split):
     one, other = split("one", seed=1), split("other", seed=2)
     assert timeless(one)[1:] != timeless(other)[1:]
 
 
 @pytest.mark.parametrize("asynchronous", [False, True])
-def test_panels_change_nothing_but_the_computation(split: Simulate, asynchronous: bool) -> None:
+def test_panels_change_nothing_but_the_computation(split, asynchronous):
     """The same architecture twice makes two panels of what was one."""
     usual = {"nodes": 5, "md": Split(batches=3, asynchronous=asynchronous)}
     twice = Split(batches=3, asynchronous=asynchronous, models=("mlp-digits", "mlp-digits"))
@@ -140,7 +138,7 @@ def test_panels_change_nothing_but_the_computation(split: Simulate, asynchronous
 
 
 @pytest.fixture
-def narrow(monkeypatch: pytest.MonkeyPatch) -> Model:
+def narrow(monkeypatch):
     """A second architecture for the same images."""
     layers = PAIR.discriminator.layers
     network = Network((*layers[:2], *layers[4:]))
@@ -149,7 +147,7 @@ def narrow(monkeypatch: pytest.MonkeyPatch) -> Model:
     return other
 
 
-def test_architectures_may_differ(split: Simulate, narrow: Model) -> None:
+def test_architectures_may_differ(split, narrow):
     """They move with their discriminators, and have no consensus distance."""
     finished = split(nodes=4, md=Split(models=("mlp-digits", "narrow"), batches=2))
     assert finished.summary["consensus"] == {"g": None, "d": None}
@@ -166,7 +164,7 @@ def test_architectures_may_differ(split: Simulate, narrow: Model) -> None:
 
 
 @pytest.fixture
-def labelled(monkeypatch: pytest.MonkeyPatch) -> Model:
+def labelled(monkeypatch):
     """`mlp-digits` with class outputs."""
     layers = PAIR.discriminator.layers
     network = Network((*layers[:-1], Linear(128, 11)))
@@ -175,7 +173,7 @@ def labelled(monkeypatch: pytest.MonkeyPatch) -> Model:
     return other
 
 
-def test_conditional_runs_send_labels(split: Simulate, labelled: Model) -> None:
+def test_conditional_runs_send_labels(split, labelled):
     finished = split(model="labelled", train=Train(conditional=True), md=Split(batches=2))
     assert sent_bytes(finished, "batches") == 9 * 3 * 4 * 2 * (B * D + B)
     assert sent_bytes(finished, "feedback") == 9 * 3 * 4 * B * D
@@ -184,7 +182,7 @@ def test_conditional_runs_send_labels(split: Simulate, labelled: Model) -> None:
     assert not torch.equal(vectors[0].vectors["G"], vectors[1].vectors["G"])
 
 
-def test_the_running_mean_is_what_is_scored_and_saved(split: Simulate) -> None:
+def test_the_running_mean_is_what_is_scored_and_saved(split):
     usual, mean = split("usual"), split("mean", train=Train(ema=0.9))
     ours, theirs = saved(usual, COORDINATOR), saved(mean, COORDINATOR)
     assert torch.equal(ours.vectors["G"], theirs.vectors["G"])
@@ -218,9 +216,7 @@ def moves_of(finished: Finished) -> list[int]:
 
 @pytest.mark.parametrize(("moments", "copies"), [("travel", 3), ("reset", 1)])
 @pytest.mark.parametrize("asynchronous", [False, True])
-def test_traffic_is_as_the_formulas_say(
-    split: Simulate, moments: Any, copies: int, asynchronous: bool
-) -> None:
+def test_traffic_is_as_the_formulas_say(split, moments, copies, asynchronous):
     """Thesis, table 5.3: 2bd to a worker, bd back, and the discriminator at every move."""
     md = Split(discriminators=3, moments=moments, batches=2, asynchronous=asynchronous)
     finished = split(nodes=4, md=md)
@@ -237,7 +233,7 @@ def test_traffic_is_as_the_formulas_say(
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_what_is_sent_is_received(split: Simulate, kind: str) -> None:
+def test_what_is_sent_is_received(split, kind):
     finished = split(**KINDS[kind])
     total = messages = 0
     for name in ("batches", "feedback", "move"):
@@ -249,7 +245,7 @@ def test_what_is_sent_is_received(split: Simulate, kind: str) -> None:
     assert finished.summary["traffic"]["messages"] == messages
 
 
-def test_sparse_feedback_is_values_and_positions(split: Simulate) -> None:
+def test_sparse_feedback_is_values_and_positions(split):
     finished = split(md=Split(share=0.1))
     kept = kept_values(B * D, 0.1)
     assert sent_bytes(finished, "feedback") == 9 * 3 * 4 * 2 * kept
@@ -257,7 +253,7 @@ def test_sparse_feedback_is_values_and_positions(split: Simulate) -> None:
     assert not torch.equal(*(saved(f, COORDINATOR).vectors["G"] for f in (finished, dense)))
 
 
-def test_without_moves_discriminators_stay(split: Simulate) -> None:
+def test_without_moves_discriminators_stay(split):
     finished = split(nodes=5, md=Split(discriminators=2, moves=False))
     assert moves_of(finished) == []
     active = {node for node, _ in bodies(finished, schema.RoundFinished)} - {COORDINATOR}
@@ -274,7 +270,7 @@ def active_by_round(finished: Finished) -> list[int]:
     return [count for _, count in sorted(Counter(rounds).items())]
 
 
-def test_workers_disappear_one_by_one(split: Simulate) -> None:
+def test_workers_disappear_one_by_one(split):
     """Thesis, figure 5.6: with as many workers as discriminators nothing comes back."""
     lose = CoordinatorConfig(lose_every=3)
     finished = split(nodes=4, iterations=12, coordinator=lose)
@@ -289,7 +285,7 @@ def test_workers_disappear_one_by_one(split: Simulate) -> None:
     assert stops == [COORDINATOR, left]
 
 
-def test_a_node_that_is_lost_is_heard_of_no_more(split: Simulate) -> None:
+def test_a_node_that_is_lost_is_heard_of_no_more(split):
     finished = split(nodes=4, iterations=12, coordinator=CoordinatorConfig(lose_every=3))
     records = list(read(finished.directory.events))
     for place, record in enumerate(records):
@@ -299,7 +295,7 @@ def test_a_node_that_is_lost_is_heard_of_no_more(split: Simulate) -> None:
 
 
 @pytest.mark.parametrize("moments", ["travel", "reset"])
-def test_lost_discriminators_are_made_again_on_idle_workers(split: Simulate, moments: Any) -> None:
+def test_lost_discriminators_are_made_again_on_idle_workers(split, moments):
     lose = CoordinatorConfig(lose_every=2)
     md = Split(discriminators=3, moments=moments, moves=False)
     finished = split(nodes=7, coordinator=lose, md=md)
@@ -322,7 +318,7 @@ class Looking:
         self.seen.append(self.look(simulation))
 
 
-def test_a_discriminator_made_again_is_the_copy_of_a_live_one(split: Simulate) -> None:
+def test_a_discriminator_made_again_is_the_copy_of_a_live_one(split):
     """With its moments: right after the fault both are the same."""
     looking = Looking(lambda run: run._panels[0].vectors().clone())
     md = Split(discriminators=3, moves=False)
@@ -342,7 +338,7 @@ def test_a_discriminator_made_again_is_the_copy_of_a_live_one(split: Simulate) -
     pytest.fail("no node with a discriminator was lost")
 
 
-def test_the_only_discriminator_begins_anew(split: Simulate) -> None:
+def test_the_only_discriminator_begins_anew(split):
     """No node is left to copy from, and no node to tell of the losses of the round."""
 
     def look(run: MdGanLockstep) -> tuple[Tensor, int]:
@@ -365,7 +361,7 @@ def test_the_only_discriminator_begins_anew(split: Simulate) -> None:
     assert begun
 
 
-def test_the_rounds_of_a_run_with_faults_are_whole(split: Simulate) -> None:
+def test_the_rounds_of_a_run_with_faults_are_whole(split):
     """Faults in the middle of rounds cut no iteration off."""
     finished = split(nodes=4, coordinator=CoordinatorConfig(lose_every=4))
     ends = [b.iterations for n, b in bodies(finished, schema.RoundFinished) if n == COORDINATOR]
@@ -377,7 +373,7 @@ def test_the_rounds_of_a_run_with_faults_are_whole(split: Simulate) -> None:
 # -- asynchronous --------------------------------------------------------------------------------
 
 
-def test_a_lone_discriminator_is_never_late(split: Simulate) -> None:
+def test_a_lone_discriminator_is_never_late(split):
     """Asynchronous or not, it answers before anything else happens."""
     runs = [
         split(f"run{n}", nodes=1, md=md)
@@ -395,7 +391,7 @@ def test_a_lone_discriminator_is_never_late(split: Simulate) -> None:
         assert_near(other, first.double())
 
 
-def test_rules_of_staleness_differ_where_feedback_is_late(split: Simulate) -> None:
+def test_rules_of_staleness_differ_where_feedback_is_late(split):
     rules: list[Any] = ["none", "delay", "parameter"]
     ends = [
         saved(
@@ -408,7 +404,7 @@ def test_rules_of_staleness_differ_where_feedback_is_late(split: Simulate) -> No
     assert not torch.equal(ends[1], ends[2])
 
 
-def test_asynchronous_steps_are_one_per_feedback(split: Simulate) -> None:
+def test_asynchronous_steps_are_one_per_feedback(split):
     steps = Looking(lambda run: run._source.player.steps)
     split("one", md=Split(asynchronous=True), on_round=steps)
     assert steps.seen == [9, 18, 27]
@@ -420,7 +416,7 @@ def test_asynchronous_steps_are_one_per_feedback(split: Simulate) -> None:
 # -- beginning, end and interrupts ---------------------------------------------------------------
 
 
-def test_scores_are_of_the_coordinators_generator(split: Simulate) -> None:
+def test_scores_are_of_the_coordinators_generator(split):
     finished = split(score=ScoreConfig(samples=20, every=1, final_samples=40))
     scored = bodies(finished, schema.Scores)
     assert [(node, body.round) for node, body in scored] == [(COORDINATOR, r) for r in (1, 2, 3)]
@@ -432,7 +428,7 @@ def test_scores_are_of_the_coordinators_generator(split: Simulate) -> None:
     assert finished.summary["consensus"]["d"] == distances[-1]
 
 
-def test_scoring_does_not_disturb_training(split: Simulate) -> None:
+def test_scoring_does_not_disturb_training(split):
     usual = split("usual")
     often = split("often", score=ScoreConfig(samples=20, every=1, final_samples=40))
     saving = split("saving", engine=EngineConfig(checkpoint_every=1))
@@ -450,7 +446,7 @@ def after(rounds: int) -> Callable[[Any], None]:
 
 
 @pytest.mark.parametrize(("rounds", "asynchronous"), [(1, True), (2, False)])
-def test_an_interrupt_saves_what_there_is(split: Simulate, rounds: int, asynchronous: bool) -> None:
+def test_an_interrupt_saves_what_there_is(split, rounds, asynchronous):
     """Also after moves: the networks are those of a shorter run, but for where they are."""
     md = Split(asynchronous=asynchronous)
     finished = split("cut", on_round=after(rounds), md=md)
@@ -466,9 +462,7 @@ def test_an_interrupt_saves_what_there_is(split: Simulate, rounds: int, asynchro
 
 
 @pytest.mark.always
-def test_an_interrupt_within_a_round_saves_what_there_is(
-    split: Simulate, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_interrupt_within_a_round_saves_what_there_is(split, monkeypatch):
     """A second Ctrl-C does not wait for the round's end."""
     usual, calls = MdGanLockstep._learn, []
 
@@ -487,7 +481,7 @@ def test_an_interrupt_within_a_round_saves_what_there_is(
     assert len(saved_workers(finished)) == 3
 
 
-def test_only_who_has_a_discriminator_has_one_saved(split: Simulate) -> None:
+def test_only_who_has_a_discriminator_has_one_saved(split):
     """What a worker saved on the way belongs to another one by now."""
     finished = split(nodes=5, md=Split(discriminators=2), engine=EngineConfig(checkpoint_every=1))
     log = bodies(finished, schema.CheckpointSaved)
@@ -496,7 +490,7 @@ def test_only_who_has_a_discriminator_has_one_saved(split: Simulate) -> None:
     assert kept == sorted(node for node, _ in log[-3:] if node != COORDINATOR)
 
 
-def test_a_generator_may_be_reminded_of_who_is_gone(split: Simulate) -> None:
+def test_a_generator_may_be_reminded_of_who_is_gone(split):
     """From the first loss on, here after the first of three rounds."""
     moved = {}
     for weight in (0.0, 1e6):

@@ -14,7 +14,6 @@ from p2pgan.config.coordinator import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.md_gan import Fakes, criticise
-from p2pgan.gan.model import Model
 from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.training_step import Batch
@@ -75,7 +74,7 @@ def assert_near(got: Tensor, wanted: Tensor) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("loss", ["nonsaturating", "wgan-gp"])
-def test_each_discriminator_is_as_if_it_were_alone(loss: str) -> None:
+def test_each_discriminator_is_as_if_it_were_alone(loss):
     """A worker's daemon has one of them."""
     side = parties(loss)
     together = panel_of(side, 0, 1, 2, 3)
@@ -93,7 +92,7 @@ def test_each_discriminator_is_as_if_it_were_alone(loss: str) -> None:
         np.testing.assert_allclose(losses.g[rows], mine_losses.g, rtol=1e-4)
 
 
-def test_a_panel_does_what_a_daemon_does() -> None:
+def test_a_panel_does_what_a_daemon_does():
     """`criticise` of the same discriminators, bit for bit."""
     side = parties()
     panel = panel_of(side, 0, 1)
@@ -109,7 +108,7 @@ def test_a_panel_does_what_a_daemon_does() -> None:
 
 
 @pytest.mark.slow
-def test_losses_are_means_since_they_were_last_asked_for() -> None:
+def test_losses_are_means_since_they_were_last_asked_for():
     side = parties()
     whole, parts = panel_of(side, 0, 1, 2, 3), panel_of(side, 0, 1, 2, 3)
     play(whole, slice(0, 4), 4)
@@ -126,7 +125,7 @@ def test_losses_are_means_since_they_were_last_asked_for() -> None:
 
 
 @pytest.mark.slow
-def test_looking_at_the_networks_changes_nothing() -> None:
+def test_looking_at_the_networks_changes_nothing():
     side = parties()
     watched, other = panel_of(side, 0, 1, 2, 3), panel_of(side, 0, 1, 2, 3)
     for panel in (watched, other):
@@ -144,7 +143,7 @@ def moments(panel: Panel) -> Tensor:
     return panel._rows_NE[:, SIZE:].clone()
 
 
-def test_a_discriminator_that_forgets_keeps_the_network() -> None:
+def test_a_discriminator_that_forgets_keeps_the_network():
     side = parties()
     panel = panel_of(side, 0, 1)
     play(panel, slice(0, 2))
@@ -165,7 +164,7 @@ def trained_panel() -> tuple[Parties, Panel]:
 
 
 @pytest.mark.slow
-def test_a_discriminator_that_is_left_goes_on_as_if_nothing_had_happened() -> None:
+def test_a_discriminator_that_is_left_goes_on_as_if_nothing_had_happened():
     """A discriminator that is lost takes nothing of the others with it."""
     _, panel = trained_panel()
     _, whole = trained_panel()
@@ -177,7 +176,7 @@ def test_a_discriminator_that_is_left_goes_on_as_if_nothing_had_happened() -> No
     assert_near(moments(panel), moments(whole)[:2])
 
 
-def test_a_copy_has_network_moments_and_steps_of_the_other() -> None:
+def test_a_copy_has_network_moments_and_steps_of_the_other():
     _, panel = trained_panel()
     before, carried = panel.vectors().clone(), moments(panel)
     steps = panel._blocks[0].critics.player.steps
@@ -190,7 +189,7 @@ def test_a_copy_has_network_moments_and_steps_of_the_other() -> None:
     assert not torch.equal(panel.vectors()[1], panel.vectors()[3])
 
 
-def test_a_copy_may_be_all_that_is_left() -> None:
+def test_a_copy_may_be_all_that_is_left():
     _, panel = trained_panel()
     before = panel.vectors().clone()
     panel.arrange({1: 3})
@@ -198,7 +197,7 @@ def test_a_copy_may_be_all_that_is_left() -> None:
     assert torch.equal(panel.vectors(), before[[3]])
 
 
-def test_a_discriminator_that_begins_anew_has_made_no_steps() -> None:
+def test_a_discriminator_that_begins_anew_has_made_no_steps():
     """Otherwise Adam would take its empty moments for full ones, and make steps many times as
     long."""
     side = parties()
@@ -215,13 +214,13 @@ def test_a_discriminator_that_begins_anew_has_made_no_steps() -> None:
     assert torch.equal(panel.vectors(), fresh.vectors())
 
 
-def test_a_panel_may_become_empty() -> None:
+def test_a_panel_may_become_empty():
     _, panel = trained_panel()
     panel.arrange({})
     assert panel.slots == []
 
 
-def test_losses_have_to_be_asked_for_before() -> None:
+def test_losses_have_to_be_asked_for_before():
     panel = panel_of(parties(), 0, 1)
     play(panel, slice(0, 2))
     with pytest.raises(AssertionError, match="uncollected losses"):
@@ -229,7 +228,7 @@ def test_losses_have_to_be_asked_for_before() -> None:
 
 
 @pytest.fixture
-def narrow(monkeypatch: pytest.MonkeyPatch) -> Model:
+def narrow(monkeypatch):
     """A second architecture for the same images."""
     layers = PAIR.discriminator.layers
     network = Network((*layers[:2], *layers[4:]))
@@ -238,7 +237,7 @@ def narrow(monkeypatch: pytest.MonkeyPatch) -> Model:
     return other
 
 
-def test_there_is_a_panel_for_every_architecture(narrow: Model) -> None:
+def test_there_is_a_panel_for_every_architecture(narrow):
     side = parties(nodes=5, md=SplitConfig(models=("mlp-digits", "narrow"), batches=2))
     panels = panels_of(side)
     assert [panel.slots for panel in panels] == [[0, 2, 4], [1, 3]]
@@ -246,12 +245,12 @@ def test_there_is_a_panel_for_every_architecture(narrow: Model) -> None:
     assert [panel.slots for panel in panels_of(parties(nodes=5))] == [[0, 1, 2, 3, 4]]
 
 
-def test_there_is_no_panel_without_discriminators(narrow: Model) -> None:
+def test_there_is_no_panel_without_discriminators(narrow):
     md = SplitConfig(models=("mlp-digits", "narrow"), discriminators=1)
     assert [panel.slots for panel in panels_of(parties(md=md))] == [[0]]
 
 
-def test_data_are_those_of_the_workers_in_turn() -> None:
+def test_data_are_those_of_the_workers_in_turn():
     """A node that is idle draws nothing; a worker goes on where it stopped."""
     side = parties()
 
@@ -273,7 +272,7 @@ def test_data_are_those_of_the_workers_in_turn() -> None:
 
 
 @pytest.mark.slow
-def test_blocks_of_one_compute_what_lone_discriminators_do() -> None:
+def test_blocks_of_one_compute_what_lone_discriminators_do():
     """To the bit, so that the simulator can be held against daemons."""
     one_by_one = panel_of(parties(engine=EngineConfig(block_nodes=1)), 0, 1, 2, 3)
     feedback = play(one_by_one, slice(0, 4))

@@ -38,8 +38,6 @@ from p2pgan.types import NETS
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
-
 
 def files(folder: Path) -> set[str]:
     return {str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()}
@@ -77,7 +75,7 @@ def after(rounds: int) -> Callable[[Simulation], None]:
     return on_round
 
 
-def test_the_directory_is_as_contracted(simulated: Simulate) -> None:
+def test_the_directory_is_as_contracted(simulated):
     finished = simulated()
     assert files(finished.directory.path) == {
         "run.toml",
@@ -97,7 +95,7 @@ def test_the_directory_is_as_contracted(simulated: Simulate) -> None:
     assert run_toml["run"]["versions"].keys() == {"p2pgan", "python", "torch", "numpy"}
 
 
-def test_the_summary_is_as_contracted(simulated: Simulate) -> None:
+def test_the_summary_is_as_contracted(simulated):
     finished = simulated(partition="by-class:4", seed=3)
     summary = finished.summary
     assert summary == finished.directory.read_summary()
@@ -124,7 +122,7 @@ def test_the_summary_is_as_contracted(simulated: Simulate) -> None:
     assert 0 < 3 * 40 / speed["node_iterations_per_s"] < speed["wall_s"]
 
 
-def test_the_summary_repeats_the_log(simulated: Simulate) -> None:
+def test_the_summary_repeats_the_log(simulated):
     finished = simulated()
     last = {r.node: r.body.fid for r in log(finished) if isinstance(r.body, Scores)}
     row = finished.summary["scores"]["fid"]
@@ -136,7 +134,7 @@ def test_the_summary_repeats_the_log(simulated: Simulate) -> None:
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "fl-gan"])
-def test_the_same_seed_is_the_same_run(simulated: Simulate, algorithm: str) -> None:
+def test_the_same_seed_is_the_same_run(simulated, algorithm):
     one, again = (
         simulated(name, algorithm=algorithm, seed=4, iterations=8, exchange_every=2)
         for name in ("one", "again")
@@ -145,13 +143,13 @@ def test_the_same_seed_is_the_same_run(simulated: Simulate, algorithm: str) -> N
     assert checkpoints(one) == checkpoints(again)
 
 
-def test_another_seed_is_another_run(simulated: Simulate) -> None:
+def test_another_seed_is_another_run(simulated):
     one, other = simulated("one", seed=1), simulated("other", seed=2)
     assert timeless(one)[1:] != timeless(other)[1:]
     assert all(a != b for a, b in zip(checkpoints(one), checkpoints(other), strict=True))
 
 
-def test_a_run_toml_given_back_is_the_same_run(simulated: Simulate) -> None:
+def test_a_run_toml_given_back_is_the_same_run(simulated):
     first = simulated("first", seed=6, algorithm="gossip-ind")
     path = first.directory.run_toml
     config = config_from(read_settings(path), at=str(path))
@@ -161,7 +159,7 @@ def test_a_run_toml_given_back_is_the_same_run(simulated: Simulate) -> None:
 
 
 @pytest.mark.parametrize("rounds", [1, 2])
-def test_an_interrupt_saves_what_there_is(simulated: Simulate, rounds: int) -> None:
+def test_an_interrupt_saves_what_there_is(simulated, rounds):
     finished = simulated(on_round=after(rounds))
     summary = finished.directory.read_summary()
     assert (summary["interrupted"], summary["rounds"]) == (True, rounds)
@@ -172,7 +170,7 @@ def test_an_interrupt_saves_what_there_is(simulated: Simulate, rounds: int) -> N
     assert [(b.reason, b.rounds) for b in stops] == [("interrupted", rounds)] * 3
 
 
-def test_an_interrupted_run_is_scored_once(simulated: Simulate) -> None:
+def test_an_interrupted_run_is_scored_once(simulated):
     """Scores are due after round 2; an interrupt right there does not repeat them."""
     scored = [r for r in log(simulated(on_round=after(2))) if r.kind == "scores"]
     assert len(scored) == 3
@@ -181,7 +179,7 @@ def test_an_interrupted_run_is_scored_once(simulated: Simulate) -> None:
 @pytest.mark.skipif(
     threading.current_thread() is not threading.main_thread(), reason="signals need the main thread"
 )
-def test_a_signal_ends_the_run_after_its_round(tmp_path: Path) -> None:
+def test_a_signal_ends_the_run_after_its_round(tmp_path):
     told = []
     config = RunConfig(nodes=2, iterations=40, exchange_every=10, device="cpu")
 
@@ -201,9 +199,7 @@ def test_a_signal_ends_the_run_after_its_round(tmp_path: Path) -> None:
 @pytest.mark.skipif(
     threading.current_thread() is not threading.main_thread(), reason="signals need the main thread"
 )
-def test_a_signal_after_the_last_round_leaves_a_whole_run(
-    simulated: Simulate, monkeypatch: pytest.MonkeyPatch, when: str
-) -> None:
+def test_a_signal_after_the_last_round_leaves_a_whole_run(simulated, monkeypatch, when):
     """The caller still learns of the interrupt."""
     usual = getattr(Lockstep, when)
 
@@ -221,16 +217,14 @@ def test_a_signal_after_the_last_round_leaves_a_whole_run(
 
 
 @pytest.mark.parametrize("final_samples", [0, 40])
-def test_an_interrupt_at_the_last_round_cuts_off_what_comes_after(
-    simulated: Simulate, final_samples: int
-) -> None:
+def test_an_interrupt_at_the_last_round_cuts_off_what_comes_after(simulated, final_samples):
     score = ScoreConfig(samples=50, every=0, final_samples=final_samples)
     finished = simulated(on_round=after(4), score=score)
     assert finished.is_stop_wanted
     assert finished.summary["interrupted"] is (final_samples > 0)
 
 
-def test_diverged_networks_are_saved_and_said_so(simulated: Simulate) -> None:
+def test_diverged_networks_are_saved_and_said_so(simulated):
     finished = simulated(train=TrainConfig(loss="lsgan", learning_rate_g=1e30))
     assert finished.directory.read_summary()["scores"]["fid"]["mean"] is None
     assert finished.directory.checkpoint("0").is_file()
@@ -241,9 +235,7 @@ def test_diverged_networks_are_saved_and_said_so(simulated: Simulate) -> None:
 
 
 @pytest.mark.always
-def test_an_existing_directory_is_refused_and_untouched(
-    simulated: Simulate, tmp_path: Path
-) -> None:
+def test_an_existing_directory_is_refused_and_untouched(simulated, tmp_path):
     place = tmp_path / "run"
     place.mkdir()
     (place / "thesis.txt").write_text("years of work")
@@ -252,7 +244,7 @@ def test_an_existing_directory_is_refused_and_untouched(
     assert files(place) == {"thesis.txt"}
 
 
-def test_the_log_is_written_round_by_round(simulated: Simulate, tmp_path: Path) -> None:
+def test_the_log_is_written_round_by_round(simulated, tmp_path):
     """Who follows the log of a slow run sees each round as it ends."""
     seen = []
 
@@ -274,24 +266,20 @@ def test_the_log_is_written_round_by_round(simulated: Simulate, tmp_path: Path) 
         {"overlay": "star", "exchange": ExchangeConfig(fixed_points=False)},
     ],
 )
-def test_what_cannot_run_writes_nothing(
-    simulated: Simulate, tmp_path: Path, settings: dict[str, Any]
-) -> None:
+def test_what_cannot_run_writes_nothing(simulated, tmp_path, settings):
     with pytest.raises(P2PGanError):
         simulated(**settings)
     assert files(tmp_path) == set()
 
 
-def test_a_star_runs_with_push(simulated: Simulate) -> None:
+def test_a_star_runs_with_push(simulated):
     exchange = ExchangeConfig(draw="push", fixed_points=False)
     assert simulated(overlay="star", exchange=exchange).summary["traffic"]["messages"] == 3 * 4
     with pytest.raises(OverlayError, match=r"at exchange.fixed_points"):
         simulated("other", overlay="star", exchange=ExchangeConfig(fixed_points=False))
 
 
-def test_a_checkpoint_on_the_way_can_be_loaded_there_and_then(
-    simulated: Simulate, tmp_path: Path
-) -> None:
+def test_a_checkpoint_on_the_way_can_be_loaded_there_and_then(simulated, tmp_path):
     found: list[list[int]] = []
 
     def look(simulation: Lockstep) -> None:
@@ -301,9 +289,6 @@ def test_a_checkpoint_on_the_way_can_be_loaded_there_and_then(
 
     simulated(on_round=look, engine=EngineConfig(checkpoint_every=2))
     assert found == [[], [20] * 3, [20] * 3, [20] * 3]
-
-
-RoomOf = Callable[[int], Any]
 
 
 def assert_close(one: list[dict[str, Any]], other: list[dict[str, Any]]) -> None:
@@ -334,9 +319,7 @@ def assert_close(one: list[dict[str, Any]], other: list[dict[str, Any]]) -> None
         ("fl-gan", 3),
     ],
 )
-def test_several_ranks_are_one_run(
-    simulated: Simulate, room: RoomOf, algorithm: str, count: int
-) -> None:
+def test_several_ranks_are_one_run(simulated, room, algorithm, count):
     """Log, networks and summary are those of one process: five nodes do not divide evenly."""
     settings: dict[str, Any] = {
         "nodes": 5,
@@ -361,7 +344,7 @@ def test_several_ranks_are_one_run(
 
 
 @pytest.mark.parametrize("count", [2, 3])
-def test_several_ranks_measure_as_one(simulated: Simulate, room: RoomOf, count: int) -> None:
+def test_several_ranks_measure_as_one(simulated, room, count):
     """Also where the middle rank has no node to measure."""
     settings: dict[str, Any] = {
         "nodes": 7,
@@ -382,9 +365,7 @@ def test_several_ranks_measure_as_one(simulated: Simulate, room: RoomOf, count: 
 
 
 @pytest.mark.parametrize("algorithm", ["standalone", "md-gan"])
-def test_discriminators_are_tried_whenever_generators_are_scored(
-    simulated: Simulate, algorithm: str
-) -> None:
+def test_discriminators_are_tried_whenever_generators_are_scored(simulated, algorithm):
     score = ScoreConfig(samples=50, every=1, discriminators=True)
     finished = simulated(algorithm=algorithm, nodes=2, score=score)
     told = [
@@ -398,7 +379,7 @@ def test_discriminators_are_tried_whenever_generators_are_scored(
     assert finished.summary["recognition"]["least"] == min(last)
 
 
-def test_images_of_all_nodes_together_are_scored(simulated: Simulate) -> None:
+def test_images_of_all_nodes_together_are_scored(simulated):
     """Of two nodes that are equal, as good as of one; a coordinator's nodes are one anyway."""
     score = ScoreConfig(samples=51, every=0, final_samples=40)
     finished = simulated(algorithm="standalone", nodes=2, score=score)
@@ -411,9 +392,7 @@ def test_images_of_all_nodes_together_are_scored(simulated: Simulate) -> None:
 
 @pytest.mark.always
 @pytest.mark.parametrize("algorithm", ["md-gan", "gossip-samples"])
-def test_one_generator_is_not_shared_out_nor_are_images(
-    simulated: Simulate, room: RoomOf, tmp_path: Path, algorithm: str
-) -> None:
+def test_one_generator_is_not_shared_out_nor_are_images(simulated, room, tmp_path, algorithm):
     """All ranks are told, before anything is written."""
     first, second = room(2).run(lambda ranks: simulated(algorithm=algorithm, ranks=ranks))
     assert isinstance(first, ConfigError)
@@ -423,9 +402,7 @@ def test_one_generator_is_not_shared_out_nor_are_images(
     assert files(tmp_path) == set()
 
 
-def test_an_interrupt_of_one_rank_ends_all_after_the_same_round(
-    simulated: Simulate, room: RoomOf
-) -> None:
+def test_an_interrupt_of_one_rank_ends_all_after_the_same_round(simulated, room):
     def play(ranks: Ranks) -> Finished:
         here = after(3) if ranks.link.rank == 1 else lambda simulation: None
         return simulated(on_round=here, ranks=ranks)
@@ -441,9 +418,7 @@ def test_an_interrupt_of_one_rank_ends_all_after_the_same_round(
 
 
 @pytest.mark.always
-def test_a_second_interrupt_amid_a_round_leaves_without_a_word(
-    simulated: Simulate, room: RoomOf, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_second_interrupt_amid_a_round_leaves_without_a_word(simulated, room, monkeypatch):
     """The other ranks cannot be told to save."""
 
     def interrupted(lockstep: Lockstep) -> None:
@@ -455,31 +430,27 @@ def test_a_second_interrupt_amid_a_round_leaves_without_a_word(
 
 
 @pytest.mark.always
-def test_more_ranks_than_nodes_write_nothing(
-    simulated: Simulate, room: RoomOf, tmp_path: Path
-) -> None:
+def test_more_ranks_than_nodes_write_nothing(simulated, room, tmp_path):
     errors = room(3).run(lambda ranks: simulated(ranks=ranks, nodes=2))
     assert all("(3) than nodes (2)" in str(error) for error in errors)
     assert files(tmp_path) == set()
 
 
 @pytest.mark.always
-def test_ranks_with_other_settings_write_nothing(
-    simulated: Simulate, room: RoomOf, tmp_path: Path
-) -> None:
+def test_ranks_with_other_settings_write_nothing(simulated, room, tmp_path):
     errors = room(2).run(lambda ranks: simulated(ranks=ranks, seed=ranks.link.rank))
     assert all(isinstance(error, ConfigError) for error in errors)
     assert files(tmp_path) == set()
 
 
-def test_a_place_that_is_taken_is_told_by_all(simulated: Simulate, room: RoomOf) -> None:
+def test_a_place_that_is_taken_is_told_by_all(simulated, room):
     simulated()
     errors = room(2).run(lambda ranks: simulated(ranks=ranks))
     assert all("not empty" in str(error) for error in errors)
 
 
 @pytest.mark.parametrize("failing", [False, True])
-def test_no_worker_outlives_its_run(simulated: Simulate, failing: bool) -> None:
+def test_no_worker_outlives_its_run(simulated, failing):
     """However it ends; and the run is the same as one that a single process trained."""
     seen: list[int] = []
 
@@ -502,7 +473,7 @@ def test_no_worker_outlives_its_run(simulated: Simulate, failing: bool) -> None:
 
 
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="no workers here")
-def test_a_lost_worker_ends_the_run_and_says_what_is_saved(simulated: Simulate) -> None:
+def test_a_lost_worker_ends_the_run_and_says_what_is_saved(simulated):
     """As after a night that ended with the memory full."""
 
     def kill(simulation: Lockstep) -> None:

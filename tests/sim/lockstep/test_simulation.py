@@ -2,9 +2,7 @@
 
 import itertools
 import math
-from collections.abc import Callable
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -23,8 +21,6 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.results.summary import Costs
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
-
-Make = Callable[..., "Idle"]
 
 
 class Idle(Simulation):
@@ -64,7 +60,7 @@ class Idle(Simulation):
 
 
 @pytest.fixture
-def idle(tmp_path: Path) -> Make:
+def idle(tmp_path):
     """A run of three nodes for 4 rounds, whose clock ticks a second whenever it is looked at."""
 
     def make(records: RecordWriter | None = None, **settings: Any) -> Idle:
@@ -84,7 +80,7 @@ def idle(tmp_path: Path) -> Make:
 
 
 @pytest.fixture
-def writer(tmp_path: Path) -> RecordWriter:
+def writer(tmp_path):
     return RecordWriter(
         tmp_path / "events.jsonl",
         "run",
@@ -95,7 +91,7 @@ def writer(tmp_path: Path) -> RecordWriter:
     )
 
 
-def test_time_is_added_to_its_part(idle: Make) -> None:
+def test_time_is_added_to_its_part(idle):
     run = idle()
     for _ in range(3):
         with run._timed("train_s"):
@@ -107,9 +103,7 @@ def test_time_is_added_to_its_part(idle: Make) -> None:
 
 
 @pytest.mark.parametrize(("every", "saved"), [(0, []), (1, [1, 2, 3]), (2, [2]), (3, [3]), (4, [])])
-def test_the_last_rounds_checkpoint_is_not_saved_twice(
-    idle: Make, every: int, saved: list[int]
-) -> None:
+def test_the_last_rounds_checkpoint_is_not_saved_twice(idle, every, saved):
     run = idle(engine=EngineConfig(checkpoint_every=every))
     due = []
     for run.round in range(1, 5):
@@ -118,7 +112,7 @@ def test_the_last_rounds_checkpoint_is_not_saved_twice(
     assert due == saved
 
 
-def test_without_a_log_nothing_is_recorded(idle: Make) -> None:
+def test_without_a_log_nothing_is_recorded(idle):
     """Of several processes one keeps it."""
     run = idle()
     run._record(schema.NodeStarted(), "0")
@@ -128,9 +122,7 @@ def test_without_a_log_nothing_is_recorded(idle: Make) -> None:
 @pytest.mark.parametrize(
     ("final", "last_rounds", "after"), [("none", 0, None), ("agree", 2, "agree")]
 )
-def test_scores_say_when_and_after_what(
-    idle: Make, writer: RecordWriter, tmp_path: Path, final: Any, last_rounds: int, after: Any
-) -> None:
+def test_scores_say_when_and_after_what(idle, writer, tmp_path, final, last_rounds, after):
     with writer:
         run = idle(writer, final=final)
         run.round, run.last_rounds, run.iterations = 4, last_rounds, 40
@@ -145,7 +137,7 @@ def test_scores_say_when_and_after_what(
     assert consensus.body == schema.Consensus(g=None, d=0.5, round=4 + last_rounds, iterations=40)
 
 
-def test_a_standing_can_leave_the_quality_out(idle: Make) -> None:
+def test_a_standing_can_leave_the_quality_out(idle):
     run = idle()
     run.scores = [Scores(fid=3.0, ms=2.0, samples=20)]
     run.distances = {"G": np.array([1.0])}
@@ -155,7 +147,7 @@ def test_a_standing_can_leave_the_quality_out(idle: Make) -> None:
     assert run.standing().scores == [(3.0, 2.0)]
 
 
-def test_a_run_is_rounds_with_what_is_due_after_each(idle: Make) -> None:
+def test_a_run_is_rounds_with_what_is_due_after_each(idle):
     usual = idle(score=ScoreConfig(every=2))
     usual.run()
     assert usual.did == ("round 1", "round 2", "score", "round 3", "round 4", "score")
@@ -195,13 +187,13 @@ def note_state(run: Idle) -> None:
     run.did += ("state",)
 
 
-def test_patience_follows_the_mean_fid_and_leaves_a_state_to_resume(idle: Make) -> None:
+def test_patience_follows_the_mean_fid_and_leaves_a_state_to_resume(idle):
     run = scripted(idle(score=ScoreConfig(every=1, patience=1)), [(5, 5, 5), (1, 1, 14)])
     run.run()
     assert run.did == ("round 1", "score", "round 2", "score", "state")
 
 
-def test_a_diverged_run_is_scored_once_and_overwrites_nothing(idle: Make) -> None:
+def test_a_diverged_run_is_scored_once_and_overwrites_nothing(idle):
     settings = {"engine": EngineConfig(checkpoint_every=1), "final": "average"}
     run = scripted(idle(score=ScoreConfig(every=0), **settings), [(), (math.nan,) * 3], diverges=2)
     run.run()
@@ -211,7 +203,7 @@ def test_a_diverged_run_is_scored_once_and_overwrites_nothing(idle: Make) -> Non
     assert run.did == ("round 1", "save", "state", "round 2", "score")
 
 
-def test_the_state_is_saved_before_the_last_round_and_never_after_it(idle: Make) -> None:
+def test_the_state_is_saved_before_the_last_round_and_never_after_it(idle):
     run = idle(score=ScoreConfig(every=0))
     run.on_state = note_state
     run.run()
@@ -220,14 +212,14 @@ def test_the_state_is_saved_before_the_last_round_and_never_after_it(idle: Make)
     assert run.did == ("round 1", "round 2", "round 3", "state", "round 4", "score")
 
 
-def test_a_timed_checkpoint_saves_the_state_before_the_networks(idle: Make) -> None:
+def test_a_timed_checkpoint_saves_the_state_before_the_networks(idle):
     run = idle()
     run.on_state = note_state
     run.checkpoint()
     assert run.did == ("state", "save")
 
 
-def test_a_restored_run_keeps_its_counts_scores_and_patience(idle: Make) -> None:
+def test_a_restored_run_keeps_its_counts_scores_and_patience(idle):
     run, again = idle(), idle()
     run.round, run.iterations, run.messages, run.bytes_total, run.scored_round = 3, 30, 9, 900, 2
     run.kinds = {"mix": schema.Tally(messages=9, payload_bytes=900)}
@@ -241,7 +233,7 @@ def test_a_restored_run_keeps_its_counts_scores_and_patience(idle: Make) -> None
     assert (again.patience.lowest, again.patience.waited) == (3, 1)
 
 
-def test_a_runs_epsilon_is_the_largest_of_any_node(idle: Make) -> None:
+def test_a_runs_epsilon_is_the_largest_of_any_node(idle):
     run = idle()
     assert run.epsilon is None
     run._epsilon = {"0": 1.0, "1": 3.0, "2": None}.get
@@ -249,7 +241,7 @@ def test_a_runs_epsilon_is_the_largest_of_any_node(idle: Make) -> None:
 
 
 @pytest.mark.parametrize(("iterations", "total"), [(None, 60), (55, 55)])
-def test_a_new_length_is_followed_and_stored(idle: Make, iterations, total) -> None:
+def test_a_new_length_is_followed_and_stored(idle, iterations, total):
     run = idle()
     run.directory.run_toml.write_text("iterations = 40\n")
     run.replan(6, iterations)

@@ -1,6 +1,5 @@
 """Mixing, consensus and collecting over ranks, against one process that has all nodes."""
 
-from collections.abc import Callable
 from typing import Any
 
 import numpy as np
@@ -15,8 +14,6 @@ from p2pgan.mixing import averaging
 from p2pgan.mixing.peer_selection import Arrivals, everyone, permutation, push
 from p2pgan.sim.parallel import ranks as module
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
-
-RoomOf = Callable[[int], Any]
 
 
 def random_vectors(nodes: int, size: int, seed: int) -> torch.Tensor:
@@ -53,7 +50,7 @@ def mixings(draw: st.DrawFn) -> tuple[int, np.ndarray, int]:
 
 @pytest.mark.slow
 @given(mixing=mixings())
-def test_mixing_over_ranks_is_mixing(room: RoomOf, mixing: tuple[int, np.ndarray, int]) -> None:
+def test_mixing_over_ranks_is_mixing(room, mixing):
     count, w_NN, seed = mixing
     vectors_NP = random_vectors(len(w_NN), 7, seed)
     expected_NP = vectors_NP.clone()
@@ -67,9 +64,7 @@ def test_mixing_over_ranks_is_mixing(room: RoomOf, mixing: tuple[int, np.ndarray
 
 @pytest.mark.slow
 @given(mixing=mixings(), data=st.data())
-def test_what_is_no_number_reaches_those_alone_who_hear_from_it(
-    room: RoomOf, mixing: tuple[int, np.ndarray, int], data: st.DataObject
-) -> None:
+def test_what_is_no_number_reaches_those_alone_who_hear_from_it(room, mixing, data):
     """One diverged node must not spoil the rank that it lives on, nor the one it is summed at."""
     count, w_NN, seed = mixing
     vectors_NP = random_vectors(len(w_NN), 3, seed)
@@ -80,9 +75,7 @@ def test_what_is_no_number_reaches_those_alone_who_hear_from_it(
 
 
 @pytest.mark.parametrize("at_once", [1, 10, 15])
-def test_long_vectors_are_mixed_part_by_part(
-    room: RoomOf, monkeypatch: pytest.MonkeyPatch, at_once: int
-) -> None:
+def test_long_vectors_are_mixed_part_by_part(room, monkeypatch, at_once):
     """Bounded memory changes nothing in the result."""
     vectors_NP = random_vectors(5, 11, 1)
     w = averaging.mixing_rows([[1, 4], [], [0], [4], [3]])
@@ -96,7 +89,7 @@ SIZE = 4
 
 
 @pytest.mark.parametrize("count", [2, 3, 6])
-def test_a_coordinators_mean_costs_one_vector_per_pair_of_ranks(room: RoomOf, count: int) -> None:
+def test_a_coordinators_mean_costs_one_vector_per_pair_of_ranks(room, count):
     """However many nodes there are; and all end with the same bits, as in one process."""
     here = room(count)
     w = averaging.mixing_rows(everyone(NEIGHBORS, np.random.default_rng(0)))
@@ -107,7 +100,7 @@ def test_a_coordinators_mean_costs_one_vector_per_pair_of_ranks(room: RoomOf, co
 
 
 @pytest.mark.parametrize("count", [2, 3])
-def test_gossip_costs_one_vector_per_arrival_that_crosses(room: RoomOf, count: int) -> None:
+def test_gossip_costs_one_vector_per_arrival_that_crosses(room, count):
     here, ends = room(count), np.arange(6) * count // 6
     arrivals = permutation(fixed_points=True)(NEIGHBORS, np.random.default_rng(3))
     mixed_over(here, averaging.mixing_rows(arrivals), random_vectors(6, SIZE, 4))
@@ -118,27 +111,27 @@ def test_gossip_costs_one_vector_per_arrival_that_crosses(room: RoomOf, count: i
     assert sum(here.sent.values()) == SIZE * crossing
 
 
-def test_several_arrivals_from_one_rank_travel_as_one(room: RoomOf) -> None:
+def test_several_arrivals_from_one_rank_travel_as_one(room):
     here = room(2)
     arrivals: Arrivals = [[2, 3], [], [], []]
     mixed_over(here, averaging.mixing_rows(arrivals), random_vectors(4, SIZE, 5))
     assert here.sent == {(1, 0): SIZE}
 
 
-def test_a_node_that_hears_nothing_keeps_its_vector_and_nothing_travels(room: RoomOf) -> None:
+def test_a_node_that_hears_nothing_keeps_its_vector_and_nothing_travels(room):
     here, vectors_NP = room(3), random_vectors(6, SIZE, 6)
     arrivals = push(1)([[] for _ in range(6)], np.random.default_rng(0))
     assert torch.equal(mixed_over(here, averaging.mixing_rows(arrivals), vectors_NP), vectors_NP)
     assert here.sent == {}
 
 
-def test_two_who_average_have_equal_bits_on_two_ranks(room: RoomOf) -> None:
+def test_two_who_average_have_equal_bits_on_two_ranks(room):
     found_NP = mixed_over(room(2), averaging.mixing_rows([[1], [0]]), random_vectors(2, 1000, 7))
     assert torch.equal(found_NP[0], found_NP[1])
 
 
 @pytest.mark.parametrize(("nodes", "count"), [(5, 1), (5, 2), (5, 3), (5, 5)])
-def test_distances_are_from_the_mean_of_all_nodes(room: RoomOf, nodes: int, count: int) -> None:
+def test_distances_are_from_the_mean_of_all_nodes(room, nodes, count):
     vectors_NP = random_vectors(nodes, 50, 8)
 
     def distances(ranks: Ranks) -> list[float]:
@@ -151,7 +144,7 @@ def test_distances_are_from_the_mean_of_all_nodes(room: RoomOf, nodes: int, coun
     assert room(count).run(distances) == [wanted] * count
 
 
-def test_figures_of_uneven_shares_are_gathered_in_order(room: RoomOf) -> None:
+def test_figures_of_uneven_shares_are_gathered_in_order(room):
     """A diverged loss stays where it belongs."""
     figures_NK = np.array([[1.5, 0], [float("nan"), 1], [float("inf"), 2], [-0.25, 3], [4, 4]])
 
@@ -165,7 +158,7 @@ def test_figures_of_uneven_shares_are_gathered_in_order(room: RoomOf) -> None:
 
 
 @pytest.mark.parametrize("count", [1, 2, 3])
-def test_any_nodes_vector_can_be_fetched_and_nothing_changes(room: RoomOf, count: int) -> None:
+def test_any_nodes_vector_can_be_fetched_and_nothing_changes(room, count):
     vectors_NP, sources = random_vectors(5, 4, 11), [3, 3, 0, 1, 4]
 
     def fetch(ranks: Ranks) -> list[Any]:
@@ -181,7 +174,7 @@ def test_any_nodes_vector_can_be_fetched_and_nothing_changes(room: RoomOf, count
 
 
 @pytest.mark.parametrize("count", [1, 3])
-def test_every_rank_gets_the_vectors_of_some(room: RoomOf, count: int) -> None:
+def test_every_rank_gets_the_vectors_of_some(room, count):
     vectors_NP = random_vectors(5, 4, 0)
 
     def rows(ranks: Ranks) -> torch.Tensor:
@@ -193,7 +186,7 @@ def test_every_rank_gets_the_vectors_of_some(room: RoomOf, count: int) -> None:
         assert torch.equal(found_KP, vectors_NP[[0, 3, 4]])
 
 
-def test_the_first_rank_gets_every_vector_in_order(room: RoomOf) -> None:
+def test_the_first_rank_gets_every_vector_in_order(room):
     vectors_NP = {"G": random_vectors(5, 3, 9), "D": random_vectors(5, 2, 10)}
 
     def collect(ranks: Ranks) -> list[Any]:
@@ -211,7 +204,7 @@ def test_the_first_rank_gets_every_vector_in_order(room: RoomOf) -> None:
     assert others == [[], []]
 
 
-def test_ranges_cover_all_nodes_evenly() -> None:
+def test_ranges_cover_all_nodes_evenly():
     for nodes in range(1, 12):
         for count in range(1, nodes + 1):
             ranges = RankNodes(Ranks(Pretending(count)), nodes).ranges
@@ -219,7 +212,7 @@ def test_ranges_cover_all_nodes_evenly() -> None:
             assert {len(share) for share in ranges} <= {nodes // count, -(-nodes // count)}
 
 
-def test_more_ranks_than_nodes_are_refused() -> None:
+def test_more_ranks_than_nodes_are_refused():
     with pytest.raises(ConfigError, match=r"nodes \(2\) - at the processes"):
         RankNodes(Ranks(Pretending(3)), 2)
 
@@ -231,7 +224,7 @@ class Pretending(Alone):
         self.count = count
 
 
-def test_the_first_rank_collects_bytes_of_any_length_under_their_rank_and_number(room) -> None:
+def test_the_first_rank_collects_bytes_of_any_length_under_their_rank_and_number(room):
     pieces = [[b"own"], [b"four", b"seven b"], [b"1"]]
 
     def collect(ranks: Ranks) -> list[tuple[str, bytes]]:

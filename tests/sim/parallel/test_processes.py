@@ -4,7 +4,6 @@ import json
 import os
 import runpy
 import signal
-from collections.abc import Callable, Iterator
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from pathlib import Path
@@ -95,11 +94,8 @@ class Rank:
         return self.process.exitcode, error.removeprefix("error: ")
 
 
-Start = Callable[..., list[Rank]]
-
-
 @pytest.fixture
-def start(tmp_path: Path) -> Iterator[Start]:
+def start(tmp_path):
     """Starts the processes of one run, which is in `tmp_path / "run"`."""
     started: list[Rank] = []
     context = warm_up()
@@ -148,7 +144,7 @@ def vectors_of(run: Path) -> Tensor:
     return torch.stack([torch.cat([vectors[net] for net in NETS]) for vectors in saved])
 
 
-def test_two_processes_compute_what_one_does(start: Start, tmp_path: Path) -> None:
+def test_two_processes_compute_what_one_does(start, tmp_path):
     """Every vector goes over a socket and back into training; a wrong one would show."""
     assert [rank.end() for rank in start(iterations=40)] == [(0, "")] * 2
     settings = config_from(SETTINGS | {"iterations": 40}, at="test")
@@ -161,9 +157,7 @@ def test_two_processes_compute_what_one_does(start: Start, tmp_path: Path) -> No
     assert saved(tmp_path) == [40] * 5
 
 
-def test_a_process_that_loses_a_process_says_so_and_checkpoints_are_whole(
-    start: Start, tmp_path: Path
-) -> None:
+def test_a_process_that_loses_a_process_says_so_and_checkpoints_are_whole(start, tmp_path):
     """A machine that dies at night must not leave the others waiting, or the disk in pieces."""
     first, second = start(iterations=ENDLESS)
     second.wait_for(3)
@@ -178,7 +172,7 @@ def test_a_process_that_loses_a_process_says_so_and_checkpoints_are_whole(
     assert min(saved(tmp_path)) >= iterations
 
 
-def test_the_first_process_may_be_the_lost_one(start: Start, tmp_path: Path) -> None:
+def test_the_first_process_may_be_the_lost_one(start, tmp_path):
     first, second = start(iterations=ENDLESS)
     second.wait_for(3)
     first.send_signal(signal.SIGKILL)
@@ -189,9 +183,7 @@ def test_the_first_process_may_be_the_lost_one(start: Start, tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_an_interrupt_of_one_process_ends_all_in_good_order(
-    start: Start, tmp_path: Path, number: int
-) -> None:
+def test_an_interrupt_of_one_process_ends_all_in_good_order(start, tmp_path, number):
     first, second = start(iterations=ENDLESS)
     second.wait_for(1)
     second.send_signal(number)
@@ -201,7 +193,7 @@ def test_an_interrupt_of_one_process_ends_all_in_good_order(
     assert saved(tmp_path) == [summary["iterations"]] * 5
 
 
-def test_a_process_that_is_silent_for_too_long_is_lost(start: Start) -> None:
+def test_a_process_that_is_silent_for_too_long_is_lost(start):
     """A machine that hangs, or a cable that is cut, closes no connection."""
     first, second = start(sleeping=1, iterations=10, engine={"rank_timeout_s": 3})
     second.wait_for("joined")
@@ -210,7 +202,7 @@ def test_a_process_that_is_silent_for_too_long_is_lost(start: Start) -> None:
     assert "3 s - at rank 0, after 0 rounds" in error
 
 
-def test_a_process_that_waits_for_processes_that_never_come_gives_up(tmp_path: Path) -> None:
+def test_a_process_that_waits_for_processes_that_never_come_gives_up(tmp_path):
     place = Place(
         rank=0, count=2, local_rank=0, local_count=2, meeting=f"file://{tmp_path}/meeting"
     )
@@ -220,7 +212,7 @@ def test_a_process_that_waits_for_processes_that_never_come_gives_up(tmp_path: P
 
 
 @pytest.mark.always
-def test_one_process_by_itself_is_a_group_too(tmp_path: Path) -> None:
+def test_one_process_by_itself_is_a_group_too(tmp_path):
     """The group is taken down again, so that another run can follow in the same process."""
     for name in ("one", "two"):
         place = Place(
@@ -236,7 +228,7 @@ def test_one_process_by_itself_is_a_group_too(tmp_path: Path) -> None:
 
 
 @pytest.mark.always
-def test_without_a_place_there_is_no_group() -> None:
+def test_without_a_place_there_is_no_group():
     with joined(None, "auto", 1) as ranks:
         assert ranks.is_alone
         assert not distributed.is_initialized()

@@ -6,7 +6,6 @@ import signal
 import sys
 import time
 from collections import deque
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
@@ -45,7 +44,7 @@ def experiment(**settings: Any) -> Experiment:
 
 
 @pytest.fixture
-def pool() -> Iterator[WorkerPool]:
+def pool():
     prepared = experiment()
     pool = WorkerPool(prepared, prepared.nodes, 2)
     yield pool
@@ -66,7 +65,7 @@ def pids(pool: WorkerPool) -> list[int]:
 
 @pytest.mark.parametrize("loss", ["nonsaturating", "wgan-gp"])
 @pytest.mark.parametrize("ema", [0.0, 0.9])
-def test_a_pool_equals_a_cohort(loss: str, ema: float) -> None:
+def test_a_pool_equals_a_cohort(loss, ema):
     """In its vectors and losses, over several rounds, with mixing in between, up to rounding."""
     prepared = experiment(train=TrainConfig(loss=loss, ema=ema))
     cohort, pool = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
@@ -86,7 +85,7 @@ def test_a_pool_equals_a_cohort(loss: str, ema: float) -> None:
         pool.close()
 
 
-def test_a_pool_trains_some_of_its_nodes_as_a_cohort_does() -> None:
+def test_a_pool_trains_some_of_its_nodes_as_a_cohort_does():
     """Also where a worker has none of them."""
     prepared = experiment()
     cohort, pool = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
@@ -104,7 +103,7 @@ def test_a_pool_trains_some_of_its_nodes_as_a_cohort_does() -> None:
         pool.close()
 
 
-def test_two_pools_of_one_seed_are_the_same_to_the_bit() -> None:
+def test_two_pools_of_one_seed_are_the_same_to_the_bit():
     def trained() -> torch.Tensor:
         prepared = experiment()
         pool = WorkerPool(prepared, prepared.nodes, 2)
@@ -115,14 +114,14 @@ def test_two_pools_of_one_seed_are_the_same_to_the_bit() -> None:
     assert torch.equal(trained(), trained())
 
 
-def test_closing_ends_the_workers_at_once(pool: WorkerPool) -> None:
+def test_closing_ends_the_workers_at_once(pool):
     workers = pids(pool)
     assert len(workers) == 2
     pool.close()
     assert all(map(is_gone, workers))
 
 
-def test_a_worker_that_dies_ends_the_training_with_one_error(pool: WorkerPool) -> None:
+def test_a_worker_that_dies_ends_the_training_with_one_error(pool):
     workers = pids(pool)
     os.kill(workers[1], signal.SIGKILL)
     with pytest.raises(RankLostError, match="worker 1") as caught:
@@ -132,9 +131,7 @@ def test_a_worker_that_dies_ends_the_training_with_one_error(pool: WorkerPool) -
 
 
 @pytest.mark.parametrize("index", [0, 1])
-def test_a_worker_that_dies_amid_a_long_round_is_noticed_at_once(
-    pool: WorkerPool, index: int
-) -> None:
+def test_a_worker_that_dies_amid_a_long_round_is_noticed_at_once(pool, index):
     """The others would train for hours."""
     workers = pids(pool)
     with ThreadPoolExecutor(1) as threads:
@@ -152,7 +149,7 @@ def test_a_worker_that_dies_amid_a_long_round_is_noticed_at_once(
         (MemoryError, ConfigError, "out of memory"),
     ],
 )
-def test_what_goes_wrong_in_a_worker_is_told(monkeypatch, error, kind, told) -> None:
+def test_what_goes_wrong_in_a_worker_is_told(monkeypatch, error, kind, told):
     def full(self: ShardBatches, nodes: range, count: int) -> Any:
         raise error("no room")
 
@@ -163,7 +160,7 @@ def test_what_goes_wrong_in_a_worker_is_told(monkeypatch, error, kind, told) -> 
         pool.train(1)
 
 
-def test_a_config_error_in_a_worker_keeps_all_its_fields(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_config_error_in_a_worker_keeps_all_its_fields(monkeypatch):
     error = ConfigError(message="the step failed", at="own.py", hint="fix it")
 
     def failing(self: ShardBatches, nodes: range, count: int) -> Any:
@@ -177,7 +174,7 @@ def test_a_config_error_in_a_worker_keeps_all_its_fields(monkeypatch: pytest.Mon
     assert caught.value.fields == error.fields
 
 
-def test_workers_leave_ctrl_c_to_their_parent(pool: WorkerPool) -> None:
+def test_workers_leave_ctrl_c_to_their_parent(pool):
     """A terminal sends it to all of them; the round goes on to its end."""
     pool.train(1)  # they are certainly at work by now
     for pid in pids(pool):
@@ -185,9 +182,7 @@ def test_workers_leave_ctrl_c_to_their_parent(pool: WorkerPool) -> None:
     assert pool.train(1).d.shape == (5,)
 
 
-def test_an_interrupt_of_the_parent_ends_the_workers(
-    pool: WorkerPool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_interrupt_of_the_parent_ends_the_workers(pool, monkeypatch):
     workers = pids(pool)
 
     def interrupted() -> Any:
@@ -209,7 +204,7 @@ def train_and_die(pipe) -> None:
 
 
 @pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
-def test_workers_end_with_a_parent_that_is_killed() -> None:
+def test_workers_end_with_a_parent_that_is_killed():
     """At once, and not after a round that may take hours."""
     context = multiprocessing.get_context("fork")
     ours, theirs = context.Pipe()
@@ -226,7 +221,7 @@ def test_workers_end_with_a_parent_that_is_killed() -> None:
 
 
 @pytest.mark.parametrize(("nodes", "threads", "kind"), [(5, 2, Cohort), (10, 2, WorkerPool)])
-def test_small_simulations_train_in_one_process(nodes: int, threads: int, kind: type) -> None:
+def test_small_simulations_train_in_one_process(nodes, threads, kind):
     prepared = prepare(RunConfig(nodes=nodes, engine=EngineConfig(threads=threads)), Path())
     chosen = trainees(prepared, prepared.nodes)
     assert type(chosen) is kind
@@ -234,7 +229,7 @@ def test_small_simulations_train_in_one_process(nodes: int, threads: int, kind: 
         chosen.close()
 
 
-def test_a_pool_remembers_and_recalls_as_a_cohort_does() -> None:
+def test_a_pool_remembers_and_recalls_as_a_cohort_does():
     prepared = experiment()
     cohort, pool = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
     try:
@@ -258,7 +253,7 @@ def test_a_pool_remembers_and_recalls_as_a_cohort_does() -> None:
         pool.close()
 
 
-def test_workers_outlive_a_sigterm_to_all_processes(pool: WorkerPool) -> None:
+def test_workers_outlive_a_sigterm_to_all_processes(pool):
     """Their parent needs them to finish the round that it saves."""
     pool.train(1)
     for pid in pids(pool):
@@ -282,7 +277,7 @@ class End:
 
 
 @pytest.fixture
-def unforked(monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[WorkerPool, Mock, Mock]]:
+def unforked(monkeypatch):
     """A pool of four nodes whose two workers run in this process, and their mocked cohorts."""
     plan, cohorts = small_plan("nodes=4"), {node: Mock(scored=[0, 0]) for node in "02"}
 

@@ -1,11 +1,9 @@
 """Of every vector the log says what became of it, whatever happens on its way."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
 
-from p2pgan.sim.output import Finished
 from p2pgan.views.vectors.exchanges import tally
 
 pytestmark = pytest.mark.slow
@@ -24,9 +22,7 @@ TROUBLE: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "push-sum", "ad-psgd", "gossip-samples"])
-def test_what_was_sent_is_received_or_dropped(
-    virtual: Callable[..., Finished], algorithm: str
-) -> None:
+def test_what_was_sent_is_received_or_dropped(virtual, algorithm):
     """But for what a node has in hand when it crashes, which is counted apart."""
     finished = virtual(
         nodes=8, algorithm=algorithm, iterations=400, exchange_every=20, made_up=TROUBLE

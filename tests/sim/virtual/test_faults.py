@@ -63,7 +63,7 @@ def settings(draw: st.DrawFn) -> dict[str, Any]:
 
 @pytest.mark.slow
 @given(settings(), st.integers(1, 8), st.integers(0, 1000))
-def test_outages_are_in_order_and_apart(given: dict[str, Any], count: int, seed: int) -> None:
+def test_outages_are_in_order_and_apart(given, count, seed):
     found = planned(count, seed, **given)
     assert found == sorted(found, key=lambda one: (one.from_s, one.kind, sorted(one.nodes)))
     for one in found:
@@ -78,7 +78,7 @@ def test_outages_are_in_order_and_apart(given: dict[str, Any], count: int, seed:
 
 @pytest.mark.slow
 @given(settings(), st.integers(1, 8), st.integers(0, 1000))
-def test_the_end_is_calm(given: dict[str, Any], count: int, seed: int) -> None:
+def test_the_end_is_calm(given, count, seed):
     calm_from_s = HORIZON_S - given["calm_s"]
     for one in planned(count, seed, **given):
         assert one.from_s < calm_from_s
@@ -89,9 +89,7 @@ def test_the_end_is_calm(given: dict[str, Any], count: int, seed: int) -> None:
 
 @pytest.mark.slow
 @given(settings(), st.integers(2, 8), st.integers(0, 1000))
-def test_nothing_happens_before_a_node_comes_or_after_it_is_gone(
-    given: dict[str, Any], count: int, seed: int
-) -> None:
+def test_nothing_happens_before_a_node_comes_or_after_it_is_gone(given, count, seed):
     found = planned(count, seed, **given)
     assert spans(found, "late", "0") == []
     alone = [one for one in found if one.kind not in ("partition", "late")]
@@ -106,11 +104,11 @@ def test_nothing_happens_before_a_node_comes_or_after_it_is_gone(
                 assert comes_s <= one.from_s <= gone_s
 
 
-def test_by_default_nothing_happens() -> None:
+def test_by_default_nothing_happens():
     assert planned(50) == []
 
 
-def test_more_nodes_do_not_change_the_others() -> None:
+def test_more_nodes_do_not_change_the_others():
     few, many = planned(4, **EVERYTHING), planned(9, **EVERYTHING)
     for node in names(4):
         for kind in KINDS:
@@ -119,7 +117,7 @@ def test_more_nodes_do_not_change_the_others() -> None:
 
 
 @pytest.mark.parametrize("key", ["crash", "sessions", "partitions", "freezes", "pauses"])
-def test_a_fault_that_is_left_out_does_not_change_the_others(key: str) -> None:
+def test_a_fault_that_is_left_out_does_not_change_the_others(key):
     """So that what broke a run is found by leaving one after the other out."""
     kind = {"crash": "crash", "sessions": "absence", "partitions": "partition"}.get(key, key[:-1])
     every = planned(**EVERYTHING)
@@ -128,13 +126,13 @@ def test_a_fault_that_is_left_out_does_not_change_the_others(key: str) -> None:
     assert fewer == [one for one in every if one.kind != kind]
 
 
-def test_the_seed_decides() -> None:
+def test_the_seed_decides():
     assert planned(**EVERYTHING) == planned(**EVERYTHING)
     assert planned(**EVERYTHING) != planned(seed=1, **EVERYTHING)
 
 
 @pytest.mark.slow
-def test_crashes_are_geometric_per_iteration() -> None:
+def test_crashes_are_geometric_per_iteration():
     """The thesis's 0.0004; a machine of double speed crashes twice as often."""
     nodes = names(2000)
     iteration_s = {node: 0.1 if int(node) % 2 else 0.2 for node in nodes}
@@ -150,7 +148,7 @@ def test_crashes_are_geometric_per_iteration() -> None:
 
 
 @pytest.mark.slow
-def test_a_node_that_starts_again_crashes_again() -> None:
+def test_a_node_that_starts_again_crashes_again():
     found = planned(200, crash=0.01, restart_s=5.0, iteration_s=0.1, horizon_s=3000.0)
     down_s = [to_s - from_s for from_s, to_s in spans(found, "crash")]
     cycles = 200 * 3000 / (10 + 5)
@@ -159,7 +157,7 @@ def test_a_node_that_starts_again_crashes_again() -> None:
 
 
 @pytest.mark.slow
-def test_sessions_have_their_means_and_shape() -> None:
+def test_sessions_have_their_means_and_shape():
     found = planned(200, sessions="lognormal:90,0.5,30", horizon_s=36_000.0)
     by_node: dict[str, list[tuple[float, float]]] = {}
     for one in found:
@@ -185,7 +183,7 @@ def test_sessions_have_their_means_and_shape() -> None:
         ("full_disk", {"full_disks": 20.0, "full_disk_s": 30.0}),
     ],
 )
-def test_rates_are_per_hour_between_two(kind: str, settings: dict[str, Any]) -> None:
+def test_rates_are_per_hour_between_two(kind, settings):
     found = spans(planned(300, horizon_s=36_000.0, **settings), kind)
     lengths = [to_s - from_s for from_s, to_s in found]
     wanted = 300 * 36_000 / (180 + 30)
@@ -194,7 +192,7 @@ def test_rates_are_per_hour_between_two(kind: str, settings: dict[str, Any]) -> 
     assert np.std(lengths) == pytest.approx(30, rel=0.05)
 
 
-def test_partitions_halve_the_overlay_anew_each_time() -> None:
+def test_partitions_halve_the_overlay_anew_each_time():
     found = planned(9, partitions=60.0, partition_s=60.0, horizon_s=360_000.0)
     assert {one.kind for one in found} == {"partition"}
     assert {len(one.nodes) for one in found} == {4}
@@ -207,7 +205,7 @@ def test_partitions_halve_the_overlay_anew_each_time() -> None:
 
 
 @pytest.mark.slow
-def test_joins_are_a_share_of_all_but_the_first() -> None:
+def test_joins_are_a_share_of_all_but_the_first():
     found = planned(2000, joins=0.25)
     assert {(one.kind, one.from_s) for one in found} == {("late", 0.0)}
     assert len(found) == pytest.approx(500, abs=4 * math.sqrt(2000 * 0.25 * 0.75))
@@ -224,7 +222,7 @@ def trace(folder: Path, lines: str, **settings: Any) -> list[Outage]:
     return planned(2, sessions=f"file:{path}", **settings)
 
 
-def test_a_trace_is_played(tmp_path: Path) -> None:
+def test_a_trace_is_played(tmp_path):
     lines = "1,0,50\n0,300,9000\n0,100,200\n0,200,250\n"
     found = trace(tmp_path, lines)
     assert spans(found, "absence", "0") == [(0, 100), (250, 300)]
@@ -235,7 +233,7 @@ def test_a_trace_is_played(tmp_path: Path) -> None:
     assert spans(calm, "absence", "1") == [(50, 280)]
 
 
-def test_a_trace_begins_when_a_node_comes(tmp_path: Path) -> None:
+def test_a_trace_begins_when_a_node_comes(tmp_path):
     for seed in range(10):
         found = trace(tmp_path, "0,0,9000\n1,50,100\n1,599,9000\n", joins=1.0, seed=seed)
         ((_, comes_s),) = spans(found, "late", "1")
@@ -256,7 +254,7 @@ def test_a_trace_begins_when_a_node_comes(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_a_wrong_trace_is_refused(tmp_path: Path, lines: str, message: str) -> None:
+def test_a_wrong_trace_is_refused(tmp_path, lines, message):
     with pytest.raises(ConfigError, match=message):
         trace(tmp_path, lines)
 
@@ -265,7 +263,7 @@ def test_a_wrong_trace_is_refused(tmp_path: Path, lines: str, message: str) -> N
     ("kind", "per_hour", "mean_s"),
     [("freeze", 10, 2), ("pause", 20, 8), ("full_disk", 40, 32), ("partition", 80, 128)],
 )
-def test_each_kind_of_outage_has_its_own_rate_and_length(kind, per_hour, mean_s) -> None:
+def test_each_kind_of_outage_has_its_own_rate_and_length(kind, per_hour, mean_s):
     rates = {"freezes": 10.0, "pauses": 20.0, "full_disks": 40.0, "partitions": 80.0}
     lengths = {"freeze_s": 2.0, "pause_s": 8.0, "full_disk_s": 32.0, "partition_s": 128.0}
     found = planned(2, horizon_s=30_000.0, **rates, **lengths)
@@ -274,25 +272,25 @@ def test_each_kind_of_outage_has_its_own_rate_and_length(kind, per_hour, mean_s)
     assert np.mean(times[1:, 0] - times[:-1, 1]) == pytest.approx(3600 / per_hour, rel=0.3)
 
 
-def test_a_crash_comes_after_iterations_and_lasts_until_the_restart() -> None:
+def test_a_crash_comes_after_iterations_and_lasts_until_the_restart():
     times = np.array(spans(planned(1, iteration_s=0.5, crash=0.25, restart_s=0.3), "crash"))
     assert np.mean(times[1:, 0] - times[:-1, 1]) == pytest.approx(0.5 / 0.25, rel=0.2)
     assert np.mean(times[:, 1] - times[:, 0]) == pytest.approx(0.3, rel=0.2)
 
 
-def test_a_crash_without_a_restart_outlasts_the_calm_and_is_the_last_outage() -> None:
+def test_a_crash_without_a_restart_outlasts_the_calm_and_is_the_last_outage():
     found = planned(1, iteration_s=30.0, crash=1.0, pauses=3600.0, pause_s=1.0, calm_s=100.0)
     assert spans(found, "crash") == [(30, math.inf)]
     assert (found[0].kind, found[-1].kind) == ("pause", "crash")
 
 
-def test_a_node_is_present_for_the_first_length_of_its_sessions_and_absent_for_the_second() -> None:
+def test_a_node_is_present_for_the_first_length_of_its_sessions_and_absent_for_the_second():
     times = np.array(spans(planned(1, sessions="lognormal:5,0.1,1"), "absence"))
     assert np.mean(times[1:, 0] - times[:-1, 1]) == pytest.approx(5, rel=0.25)
     assert np.mean(times[:, 1] - times[:, 0]) == pytest.approx(1, rel=0.25)
 
 
-def test_late_nodes_join_in_the_first_half_and_have_no_outage_before() -> None:
+def test_late_nodes_join_in_the_first_half_and_have_no_outage_before():
     found = planned(6, joins=1.0, pauses=120.0, freezes=120.0, full_disks=120.0)
     assert not spans(found, "late", "0")
     for node in "12345":
@@ -301,6 +299,6 @@ def test_late_nodes_join_in_the_first_half_and_have_no_outage_before() -> None:
         assert late.to_s < min(HORIZON_S / 2, first.from_s)
 
 
-def test_all_outages_end_when_the_calm_begins() -> None:
+def test_all_outages_end_when_the_calm_begins():
     found = planned(2, pauses=600.0, pause_s=10_000.0, calm_s=200.0)
     assert [one.to_s for one in found] == [HORIZON_S - 200] * 2

@@ -27,19 +27,19 @@ def played(key: str) -> list[Any]:
     return [getattr(resolved(RANDOM, seed, ROUND_S), key) for seed in SEEDS]
 
 
-def test_without_a_preset_nothing_changes() -> None:
+def test_without_a_preset_nothing_changes():
     config = VirtualConfig(loss=0.1, sessions="lognormal:9,1,1")
     assert resolved(config, 3, ROUND_S) == config
 
 
-def test_the_extreme_is_what_the_literature_says() -> None:
+def test_the_extreme_is_what_the_literature_says():
     config = resolved(VirtualConfig(preset="extreme"), 3, ROUND_S)
     wanted = {"loss": 0.5, "delay_rounds": 10.0, "sessions": "lognormal:180,0.5,20"}
     assert config == VirtualConfig(**wanted)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("preset", ["extreme", "random"])
-def test_what_is_given_beside_a_preset_counts(preset: Any) -> None:
+def test_what_is_given_beside_a_preset_counts(preset):
     given: dict[str, Any] = {
         "loss": 0.25,
         "sessions": "lognormal:9,1,1",
@@ -52,7 +52,7 @@ def test_what_is_given_beside_a_preset_counts(preset: Any) -> None:
     assert beside == {**alone, **given}
 
 
-def test_a_resolved_configuration_stays_as_it_is() -> None:
+def test_a_resolved_configuration_stays_as_it_is():
     """It is what `run.toml` has, which can be given back."""
     for seed in range(20):
         config = resolved(RANDOM, seed, ROUND_S)
@@ -60,14 +60,14 @@ def test_a_resolved_configuration_stays_as_it_is() -> None:
         assert resolved(config, seed + 1, ROUND_S) == config
 
 
-def test_the_same_seed_draws_the_same_faults() -> None:
+def test_the_same_seed_draws_the_same_faults():
     assert resolved(RANDOM, 7, ROUND_S) == resolved(RANDOM, 7, ROUND_S)
     assert len({resolved(RANDOM, seed, ROUND_S) for seed in range(50)}) == 50
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("key", RATES)
-def test_a_fault_is_left_out_of_half_of_the_runs(key: str) -> None:
+def test_a_fault_is_left_out_of_half_of_the_runs(key):
     drawn = np.array(played(key))
     # Four standard deviations of a fair coin.
     assert abs((drawn == 0).mean() - 0.5) < 4 * 0.5 / math.sqrt(len(SEEDS))
@@ -79,7 +79,7 @@ def test_a_fault_is_left_out_of_half_of_the_runs(key: str) -> None:
 
 
 @pytest.mark.slow
-def test_faults_are_left_out_independently() -> None:
+def test_faults_are_left_out_independently():
     zeros = np.array(
         [[getattr(resolved(RANDOM, seed, ROUND_S), key) == 0 for key in RATES] for seed in SEEDS]
     )
@@ -89,14 +89,14 @@ def test_faults_are_left_out_independently() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("key", LENGTHS)
-def test_lengths_are_never_zero(key: str) -> None:
+def test_lengths_are_never_zero(key):
     drawn = played(key)
     assert LENGTHS[key].least <= min(drawn) <= max(drawn) <= LENGTHS[key].most
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("iteration_s", [0.01, 0.5])
-def test_crashes_are_drawn_per_run_however_long_an_iteration_is(iteration_s: float) -> None:
+def test_crashes_are_drawn_per_run_however_long_an_iteration_is(iteration_s):
     config = VirtualConfig(preset="random", iteration_s=iteration_s)
     found = [resolved(config, seed, ROUND_S) for seed in SEEDS]
     for restarts, wanted in ((False, CRASHES_FOR_GOOD), (True, CRASHES_AND_RESTARTS)):
@@ -109,7 +109,7 @@ def test_crashes_are_drawn_per_run_however_long_an_iteration_is(iteration_s: flo
         assert wanted.least * 0.99 <= min(per_run) <= max(per_run) <= wanted.most * 1.01
 
 
-def test_a_crash_is_no_more_than_certain() -> None:
+def test_a_crash_is_no_more_than_certain():
     assert resolved(VirtualConfig(preset="random", iteration_s=86_400.0), 0, ROUND_S).crash in (
         0.0,
         1.0,
@@ -126,7 +126,7 @@ def test_a_crash_is_no_more_than_certain() -> None:
         ("speeds", {"equal", "lognormal", "classes"}),
     ],
 )
-def test_every_form_of_a_text_comes(key: str, forms: set[str]) -> None:
+def test_every_form_of_a_text_comes(key, forms):
     texts = played(key)
     found = {
         form if not form[0].isdigit() or form == "0" else "number"
@@ -137,7 +137,7 @@ def test_every_form_of_a_text_comes(key: str, forms: set[str]) -> None:
     assert abs(texts.count(default) / len(SEEDS) - 0.5) < 4 * 0.5 / math.sqrt(len(SEEDS))
 
 
-def test_values_are_as_a_person_would_give_them() -> None:
+def test_values_are_as_a_person_would_give_them():
     rng = np.random.default_rng(0)
     values = [Range(0.001, 1000).draw(rng) for _ in range(100)]
     assert all(float(f"{value:.3g}") == value for value in values)

@@ -53,7 +53,7 @@ def margin(of: float, count: int = MANY) -> float:
 
 @pytest.mark.slow
 @given(st.floats(0, 1e9), st.integers(0, 10**9), st.sampled_from([None, "v"]))
-def test_by_default_messages_are_there_at_once(now: float, size: int, vector: str | None) -> None:
+def test_by_default_messages_are_there_at_once(now, size, vector):
     one = links()
     assert one.passage("a", "b", size, now, vector=vector) == [Delivery(now, False, False)]
     untouched = stream(0, EVERYONE, "links")
@@ -61,26 +61,26 @@ def test_by_default_messages_are_there_at_once(now: float, size: int, vector: st
 
 
 @pytest.mark.parametrize("text", ["0.25", "uniform:0.1,0.4", "lognormal:0.25,0.5"])
-def test_every_message_takes_its_latency(text: str) -> None:
+def test_every_message_takes_its_latency(text):
     arrivals = [only.at_s - now for now, (only,) in enumerate(sent(links(latency_s=text)))]
     assert min(arrivals) > 0
     assert np.median(arrivals) == pytest.approx(0.25, rel=0.05)
     assert len(set(arrivals)) == 1 if text == "0.25" else len(set(arrivals)) > MANY / 2
 
 
-def test_latency_comes_after_the_line() -> None:
+def test_latency_comes_after_the_line():
     one = links(latency_s="0.5", bandwidth_mbps="8")
     arrivals = [one.passage("a", "b", 10**6, 0.0, vector="v")[0].at_s for _ in range(3)]
     assert arrivals == pytest.approx([1.5, 2.5, 3.5])
 
 
-def test_what_is_lost_never_comes() -> None:
+def test_what_is_lost_never_comes():
     arrivals = sent(links(loss=0.3))
     assert share([not found for found in arrivals]) == pytest.approx(0.3, abs=margin(0.3))
     assert sent(links(loss=1.0), 10) == [[]] * 10
 
 
-def test_what_is_lost_was_sent_all_the_same() -> None:
+def test_what_is_lost_was_sent_all_the_same():
     """The others of its line wait for it."""
     one = links(loss=0.5, bandwidth_mbps="8")
     passages = [one.passage("a", "b", 10**6, 0.0, vector=f"v{n}") for n in range(40)]
@@ -89,7 +89,7 @@ def test_what_is_lost_was_sent_all_the_same() -> None:
         assert [arrival.at_s for arrival in found] == pytest.approx([place + 1.0] * len(found))
 
 
-def test_what_is_doubled_comes_twice() -> None:
+def test_what_is_doubled_comes_twice():
     arrivals = sent(links(duplication=0.2, latency_s="uniform:0,1"))
     doubled = [len(found) == 2 for found in arrivals]
     assert share(doubled) == pytest.approx(0.2, abs=margin(0.2))
@@ -97,13 +97,13 @@ def test_what_is_doubled_comes_twice() -> None:
     assert all(found[0].at_s != found[-1].at_s for found in arrivals if len(found) == 2)
 
 
-def test_what_is_corrupt_says_so() -> None:
+def test_what_is_corrupt_says_so():
     arrivals = sent(links(corruption=0.1))
     assert share([one.corrupted for (one,) in arrivals]) == pytest.approx(0.1, abs=margin(0.1))
     assert [one.at_s for (one,) in arrivals] == list(range(MANY))
 
 
-def test_what_is_held_back_lets_others_pass() -> None:
+def test_what_is_held_back_lets_others_pass():
     arrivals = [one for (one,) in sent(links(reordering=0.25))]
     held = [(now, one) for now, one in enumerate(arrivals) if one.overtakes]
     assert share([one.overtakes for one in arrivals]) == pytest.approx(0.25, abs=margin(0.25))
@@ -117,7 +117,7 @@ def test_what_is_held_back_lets_others_pass() -> None:
     assert share(overtaken) > 0.8
 
 
-def test_vectors_alone_are_delayed_by_rounds() -> None:
+def test_vectors_alone_are_delayed_by_rounds():
     one = links(delay_rounds=3.0)
     late_s = [only.at_s - now for now, (only,) in enumerate(sent(one, is_vector=True))]
     assert 0 <= min(late_s) < 1
@@ -137,9 +137,7 @@ def test_vectors_alone_are_delayed_by_rounds() -> None:
         ({"delay_rounds": 3.0}, None),
     ],
 )
-def test_a_vector_has_one_fate(
-    settings: dict[str, Any], kinds: set[tuple[int, float]] | None
-) -> None:
+def test_a_vector_has_one_fate(settings, kinds):
     """Whatever the number of its chunks, and whatever else goes between the two meanwhile."""
     one = links(**settings)
     fates: list[tuple[int, float]] = []
@@ -155,14 +153,14 @@ def test_a_vector_has_one_fate(
     assert set(fates) == kinds if kinds else len(set(fates)) > 40
 
 
-def test_chunks_are_corrupted_one_by_one() -> None:
+def test_chunks_are_corrupted_one_by_one():
     one = links(corruption=0.3)
     chunks = [one.passage("a", "b", 1, 0.0, vector="v")[0] for _ in range(MANY)]
     changed = [chunk.corrupted for chunk in chunks]
     assert share(changed) == pytest.approx(0.3, abs=margin(0.3))
 
 
-def test_a_vector_that_has_begun_keeps_its_fate_in_the_calm() -> None:
+def test_a_vector_that_has_begun_keeps_its_fate_in_the_calm():
     """Half of one would be refused, though nothing is wrong any more."""
     one = links(loss=1.0)
     assert one.passage("a", "b", 1, 0.0, vector="v") == []
@@ -180,7 +178,7 @@ FAULTY: Mapping[str, Any] = {
 }
 
 
-def test_calm_links_do_nothing_wrong() -> None:
+def test_calm_links_do_nothing_wrong():
     one = links(latency_s="0.1", bandwidth_mbps="8", **FAULTY)
     sent(one, 50, is_vector=True)
     one.be_calm()
@@ -190,7 +188,7 @@ def test_calm_links_do_nothing_wrong() -> None:
         assert calm.at_s == pytest.approx(100.0 * now + 1.1)
 
 
-def test_the_seed_decides_everything() -> None:
+def test_the_seed_decides_everything():
     settings: dict[str, Any] = {
         **FAULTY,
         "latency_s": "lognormal:0.1,1",
@@ -201,7 +199,7 @@ def test_the_seed_decides_everything() -> None:
     assert first != other
 
 
-def test_edges_say_their_latency() -> None:
+def test_edges_say_their_latency():
     graph = nx.Graph()
     graph.add_edge("a", "b", latency_s=0.25)
     graph.add_edge("b", "c", latency_s=0)
@@ -244,7 +242,7 @@ def calls(draw: st.DrawFn) -> list[Call]:
     return [(*ends, size, now / 2) for ends, size, now in sorted(found, key=lambda call: call[2])]
 
 
-def test_unlimited_connections_take_no_time() -> None:
+def test_unlimited_connections_take_no_time():
     lines = of("unlimited")
     assert isinstance(lines, Unlimited)
     assert [through(lines, ("a", "b", 10**12, now)) for now in (0.1, 0.1, 7.3)] == [0.1, 0.1, 7.3]
@@ -252,7 +250,7 @@ def test_unlimited_connections_take_no_time() -> None:
 
 @pytest.mark.slow
 @given(calls(), st.sampled_from([1, 2.5]))
-def test_a_connection_sends_one_message_after_the_other(sent: list[Call], mbps: float) -> None:
+def test_a_connection_sends_one_message_after_the_other(sent, mbps):
     """Against a naive model: each direction of each connection is busy until it is not."""
     lines, busy_until = of(f"{mbps}"), dict[tuple[str, str], float]()
     for call in sent:
@@ -262,20 +260,20 @@ def test_a_connection_sends_one_message_after_the_other(sent: list[Call], mbps: 
         assert through(lines, call) == pytest.approx(busy_until[sender, receiver])
 
 
-def test_directions_and_connections_do_not_share() -> None:
+def test_directions_and_connections_do_not_share():
     lines = of("1")
     pairs = [("a", "b"), ("b", "a"), ("a", "c"), ("c", "b")]
     assert [through(lines, (*pair, MEGABYTE, 0.0)) for pair in pairs] == [8.0] * 4
 
 
-def test_a_machines_connections_share_its_uplink() -> None:
+def test_a_machines_connections_share_its_uplink():
     lines = of("home:100,1")
     assert through(lines, ("a", "b", MEGABYTE, 0.0)) == pytest.approx(8)
     assert through(lines, ("a", "c", MEGABYTE, 0.0)) == pytest.approx(16)
     assert through(lines, ("b", "c", MEGABYTE, 0.0)) == pytest.approx(8)
 
 
-def test_a_machines_connections_share_its_downlink() -> None:
+def test_a_machines_connections_share_its_downlink():
     lines = of("home:1,100")
     assert through(lines, ("a", "c", MEGABYTE, 0.0)) == pytest.approx(8)
     assert through(lines, ("b", "c", MEGABYTE, 0.0)) == pytest.approx(16)
@@ -283,14 +281,14 @@ def test_a_machines_connections_share_its_downlink() -> None:
 
 
 @pytest.mark.parametrize(("down", "up"), [(10, 1), (1, 10), (2, 2)])
-def test_alone_a_message_takes_as_long_as_the_slower_line(down: int, up: int) -> None:
+def test_alone_a_message_takes_as_long_as_the_slower_line(down, up):
     """It is on both at once, and takes its latency besides."""
     lines = of(f"home:{down},{up}")
     took = through(lines, ("a", "b", MEGABYTE, 3.0), latency_s=0.25) - 3
     assert took == pytest.approx(8 / min(down, up) + 0.25)
 
 
-def test_a_node_that_waits_at_home_does_not_hold_up_the_others_downlink() -> None:
+def test_a_node_that_waits_at_home_does_not_hold_up_the_others_downlink():
     """The second megabyte of `a` is not on its way yet when that of `c` arrives."""
     lines = of("home:2,1")
     assert through(lines, ("a", "c", MEGABYTE, 0.0)) == pytest.approx(8)
@@ -300,7 +298,7 @@ def test_a_node_that_waits_at_home_does_not_hold_up_the_others_downlink() -> Non
 
 @pytest.mark.slow
 @given(calls(), st.sampled_from([(1, 2), (2, 1), (1, 1), (5, 1)]))
-def test_no_line_carries_more_than_it_can(sent: list[Call], home: tuple[int, int]) -> None:
+def test_no_line_carries_more_than_it_can(sent, home):
     """Whatever the order of the calls: every downlink's times are apart, and none is too early."""
     down, up = home
     lines = of(f"home:{down},{up}")
@@ -319,7 +317,7 @@ def test_no_line_carries_more_than_it_can(sent: list[Call], home: tuple[int, int
             assert start >= end - 1e-9
 
 
-def test_a_gap_is_used_only_by_what_fits() -> None:
+def test_a_gap_is_used_only_by_what_fits():
     line = Line()
     assert line.take(2, 10, 0) == 10
     assert line.take(4, 5, 0) == 5
@@ -333,7 +331,7 @@ def test_a_gap_is_used_only_by_what_fits() -> None:
 
 @pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(1, 9), st.integers(0, 30), st.integers(0, 3)), max_size=30))
-def test_a_line_gives_the_first_gap(orders: list[tuple[int, int, int]]) -> None:
+def test_a_line_gives_the_first_gap(orders):
     """Against a naive model that looks at every second."""
     line, taken, now = Line(), set[int](), 0
     for length, ahead, later in orders:
@@ -345,7 +343,7 @@ def test_a_line_gives_the_first_gap(orders: list[tuple[int, int, int]]) -> None:
         assert line.take(length, now + ahead, now) == start
 
 
-def test_a_connection_has_one_bandwidth_for_both_directions() -> None:
+def test_a_connection_has_one_bandwidth_for_both_directions():
     """And keeps it: drawn once, from the seed and its ends alone."""
     lines, others = of("uniform:1,50"), of("uniform:1,50")
     there = through(lines, ("a", "b", MEGABYTE, 0.0))
@@ -363,7 +361,7 @@ def joined(attributes: dict[str, object]) -> Overlay:
     return Overlay("net", graph)
 
 
-def test_edges_say_their_bandwidth() -> None:
+def test_edges_say_their_bandwidth():
     lines = of("overlay", joined({"bandwidth_mbps": 8.0}))
     assert through(lines, ("b", "a", MEGABYTE, 0.0)) == pytest.approx(4)
     assert through(lines, ("b", "c", MEGABYTE, 0.0)) == pytest.approx(1)
@@ -379,17 +377,17 @@ def test_edges_say_their_bandwidth() -> None:
         ({"bandwidth_mbps": 0}, "expected a number above 0 as `bandwidth_mbps`, got `0`"),
     ],
 )
-def test_edges_with_a_bad_value_are_named(attributes: dict[str, object], message: str) -> None:
+def test_edges_with_a_bad_value_are_named(attributes, message):
     with pytest.raises(OverlayError, match=message) as caught:
         of("overlay", joined(attributes))
     assert caught.value.at == "overlay `net`: edge `b` - `c`"
 
 
-def test_a_home_belongs_to_every_machine() -> None:
+def test_a_home_belongs_to_every_machine():
     assert isinstance(of("home:100,10"), PerMachine)
 
 
-def test_forgotten_ends_keep_nothing_but_a_busy_line() -> None:
+def test_forgotten_ends_keep_nothing_but_a_busy_line():
     kept, freed = (links(bandwidth_mbps="lognormal:1,0.5", delay_rounds=1.0) for _ in range(2))
     assert sent(kept, 1, is_vector=True) == sent(freed, 1, is_vector=True)
     freed.forget(("a", "b"), 0.0)

@@ -4,7 +4,6 @@ No node trains, so that what a node holds in the end is its row of the effective
 what all held at the start. The simulator knows nothing of that matrix.
 """
 
-from collections.abc import Callable
 from typing import Any
 
 import numpy as np
@@ -14,13 +13,11 @@ from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.record.reader import read
-from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual.standin import stand_in
 from p2pgan.views.vectors.mixing import mixing_of
 
 pytestmark = pytest.mark.slow
 
-Virtual = Callable[..., Finished]
 
 FAULTS: dict[str, Any] = {
     "train": "none",
@@ -35,9 +32,7 @@ FAULTS: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "gosgd", "push-sum", "ad-psgd"])
-def test_numbers_that_no_node_trains_are_mixed_by_the_matrix_of_the_log(
-    virtual: Virtual, algorithm: str
-) -> None:
+def test_numbers_that_no_node_trains_are_mixed_by_the_matrix_of_the_log(virtual, algorithm):
     settings: dict[str, Any] = {
         "algorithm": algorithm,
         "nodes": 6,

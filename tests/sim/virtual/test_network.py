@@ -15,7 +15,7 @@ from p2pgan.sim.virtual.network import RECONNECT_MAX_S
 from tests.sim.virtual.party import LOST, Party, Way
 
 
-def test_neighbors_that_start_together_are_connected_at_once() -> None:
+def test_neighbors_that_start_together_are_connected_at_once():
     party = Party("abc")
     for node in "abc":
         peers = [event.peer for event in party.of(node, ev.LinkUp)]
@@ -24,7 +24,7 @@ def test_neighbors_that_start_together_are_connected_at_once() -> None:
     assert party.is_linked()
 
 
-def test_messages_go_there_and_answers_come_back() -> None:
+def test_messages_go_there_and_answers_come_back():
     party = Party(latency_s=0.25)
     party.say(7)
     party.run(0.25)
@@ -58,7 +58,7 @@ def check_order(sent: Sequence[tuple[float, Way]], arrived: Sequence[tuple[float
 
 @pytest.mark.slow
 @given(st.lists(WAYS, max_size=30), st.booleans())
-def test_only_who_overtakes_leaves_the_order(ways: list[tuple[int, int, bool]], back: bool) -> None:
+def test_only_who_overtakes_leaves_the_order(ways, back):
     party = Party()
     party.say(99)
     party.run(0.0)
@@ -81,7 +81,7 @@ def test_only_who_overtakes_leaves_the_order(ways: list[tuple[int, int, bool]], 
     assert party.network.messages_lost == 0
 
 
-def test_so_many_are_on_their_way_and_the_others_wait_in_the_queue() -> None:
+def test_so_many_are_on_their_way_and_the_others_wait_in_the_queue():
     count = 2 * HIGH_WATER_MARK + 1
     party = Party(latency_s=1.0)
     party.say(*range(count))
@@ -93,7 +93,7 @@ def test_so_many_are_on_their_way_and_the_others_wait_in_the_queue() -> None:
     assert party.in_flight() == 0
 
 
-def test_answers_to_who_does_not_read_are_lost_and_not_counted() -> None:
+def test_answers_to_who_does_not_read_are_lost_and_not_counted():
     """As a router of ZeroMQ does, which has no queue of ours behind it."""
     party = Party(latency_s=1.0)
     party.say(0)
@@ -110,7 +110,7 @@ def order(exchange: str) -> SendVector:
     return SendVector(peer="b", exchange=exchange, nets=("G", "D"), round=1, clock=1)
 
 
-def test_vectors_go_in_chunks_and_both_ends_count_the_same() -> None:
+def test_vectors_go_in_chunks_and_both_ends_count_the_same():
     party = Party(latency_s=1.0)
     data = bytes(range(100)) * 4
     assert party.ends["a"].send_vector(order("a.x.1"), data, 64) is None
@@ -124,7 +124,7 @@ def test_vectors_go_in_chunks_and_both_ends_count_the_same() -> None:
     assert (sent["mix"].messages, sent["mix"].payload_bytes) == (1, len(data))
 
 
-def test_a_vector_that_waits_gives_way_to_a_newer_one() -> None:
+def test_a_vector_that_waits_gives_way_to_a_newer_one():
     party = Party(latency_s=1.0)
     party.say(*range(HIGH_WATER_MARK))
     assert party.ends["a"].send_vector(order("a.x.1"), bytes(8), 64) is None
@@ -136,7 +136,7 @@ def test_a_vector_that_waits_gives_way_to_a_newer_one() -> None:
 # -- what the links do -----------------------------------------------------------------------------
 
 
-def test_what_is_lost_is_counted_and_what_is_doubled_comes_twice() -> None:
+def test_what_is_lost_is_counted_and_what_is_doubled_comes_twice():
     party = Party()
     party.script.plan += [LOST, [(1.0, False, False), (2.0, False, True)]]
     party.say(1, 2, 3)
@@ -148,7 +148,7 @@ def test_what_is_lost_is_counted_and_what_is_doubled_comes_twice() -> None:
 
 @pytest.mark.slow
 @given(st.integers(0, 2**32 - 1))
-def test_a_changed_bit_makes_a_header_malformed_and_is_not_counted(seed: int) -> None:
+def test_a_changed_bit_makes_a_header_malformed_and_is_not_counted(seed):
     """The other copy is whole."""
     party = Party()
     party.network._rng = np.random.default_rng(seed)
@@ -175,9 +175,7 @@ CHUNKS = st.lists(
 
 @pytest.mark.slow
 @given(CHUNKS, st.booleans(), st.booleans())
-def test_chunks_keep_their_order_and_copies_come_after_the_whole(
-    chunks: list[tuple[int, int, int]], overtakes: bool, doubled: bool
-) -> None:
+def test_chunks_keep_their_order_and_copies_come_after_the_whole(chunks, overtakes, doubled):
     """Even of a vector that overtakes, which what is sent after it does not wait for."""
     party = Party()
     ways = [(float(first), False, overtakes) for first, _, _ in chunks]
@@ -195,7 +193,7 @@ def test_chunks_keep_their_order_and_copies_come_after_the_whole(
     assert party.network.messages_lost == party.in_flight() == 0
 
 
-def test_no_more_are_on_their_way_for_a_vector_that_is_doubled() -> None:
+def test_no_more_are_on_their_way_for_a_vector_that_is_doubled():
     """Its second copy waits for room; what is sent next comes after it."""
     count = HIGH_WATER_MARK + 9
     party = Party(latency_s=1.0)
@@ -210,7 +208,7 @@ def test_no_more_are_on_their_way_for_a_vector_that_is_doubled() -> None:
     assert [one.exchange for one in messages] == ["a.x.1"] * 2 * count + ["a.x.2"] * count
 
 
-def test_links_know_which_messages_are_one_vector() -> None:
+def test_links_know_which_messages_are_one_vector():
     party = Party()
     party.ends["a"].send_vector(order("a.x.1"), bytes(192), 64)
     party.say(1)
@@ -218,7 +216,7 @@ def test_links_know_which_messages_are_one_vector() -> None:
     assert party.script.vectors == ["1"] * 3 + [None, "2"]
 
 
-def test_a_changed_bit_may_lie_in_any_frame() -> None:
+def test_a_changed_bit_may_lie_in_any_frame():
     """In a payload it is for the digest of the whole vector to tell."""
     party = Party()
     data = bytes(400)
@@ -232,7 +230,7 @@ def test_a_changed_bit_may_lie_in_any_frame() -> None:
     assert len(party.of("b", ev.Malformed)) == 200 - len(found) > 0
 
 
-def test_a_node_that_is_not_heard_when_it_calls_calls_again() -> None:
+def test_a_node_that_is_not_heard_when_it_calls_calls_again():
     party = Party(late="b")
     party.script.hellos += [LOST, LOST, LOST]
     party.start("b")
@@ -240,7 +238,7 @@ def test_a_node_that_is_not_heard_when_it_calls_calls_again() -> None:
     assert len(party.of("a", ev.LinkUp)) == len(party.of("b", ev.LinkUp)) == 1
 
 
-def test_a_node_that_comes_late_is_found_soon() -> None:
+def test_a_node_that_comes_late_is_found_soon():
     party = Party(late="b")
     party.say(1)
     party.run(50.0)
@@ -254,7 +252,7 @@ def test_a_node_that_comes_late_is_found_soon() -> None:
     assert party.clocks() == [1], "what was queued has waited"
 
 
-def test_a_vector_that_is_sent_again_has_another_fate() -> None:
+def test_a_vector_that_is_sent_again_has_another_fate():
     """Under its own id, as mass is until a node has taken it; else what was lost once would be
     lost for ever."""
     party = Party()
@@ -270,7 +268,7 @@ def test_a_vector_that_is_sent_again_has_another_fate() -> None:
 LARGE = bytes(3 * START_WINDOW)
 
 
-def test_a_large_vector_needs_credit_and_a_small_one_does_not() -> None:
+def test_a_large_vector_needs_credit_and_a_small_one_does_not():
     party = Party(latency_s=0.1)
     party.ends["a"].send_vector(order("a.x.1"), LARGE, 262_144)
     party.ends["a"].send_vector(order("a.x.2"), bytes(1000), 262_144)
@@ -283,7 +281,7 @@ def test_a_large_vector_needs_credit_and_a_small_one_does_not() -> None:
     assert 2 <= credited["credit"].messages <= 6
 
 
-def test_a_vector_whose_credit_is_lost_goes_on_some_time() -> None:
+def test_a_vector_whose_credit_is_lost_goes_on_some_time():
     party = Party(latency_s=0.1)
     whole = START_WINDOW // 262_144
     # All chunks of the first window come, and nothing that is said of them.
@@ -295,7 +293,7 @@ def test_a_vector_whose_credit_is_lost_goes_on_some_time() -> None:
     assert b"".join(event.payload for event in party.of("b", ev.Received)) == LARGE
 
 
-def test_probes_overtake_a_vector_that_waits_for_credit() -> None:
+def test_probes_overtake_a_vector_that_waits_for_credit():
     party = Party(latency_s=0.1)
     party.ends["a"].send_vector(order("a.x.1"), LARGE, 262_144)
     party.say(7)
@@ -306,7 +304,7 @@ def test_probes_overtake_a_vector_that_waits_for_credit() -> None:
     assert kinds[-1] is Leave
 
 
-def test_a_connection_that_is_made_again_owes_nothing() -> None:
+def test_a_connection_that_is_made_again_owes_nothing():
     party = Party(latency_s=0.1)
     party.ends["a"].send_vector(order("a.x.1"), LARGE, 262_144)
     party.crash("b")
@@ -319,7 +317,7 @@ def test_a_connection_that_is_made_again_owes_nothing() -> None:
     assert b"".join(event.payload for event in heard) == LARGE
 
 
-def test_a_forgotten_connection_delivers_what_is_on_its_way_and_is_not_dialled_again() -> None:
+def test_a_forgotten_connection_delivers_what_is_on_its_way_and_is_not_dialled_again():
     party = Party(latency_s=1.0, forgets=True)
     party.say(1)
     party.ends["a"].hang_up("b")
@@ -333,7 +331,7 @@ def test_a_forgotten_connection_delivers_what_is_on_its_way_and_is_not_dialled_a
     assert list(party.network._connections) == [("b", "a")]
 
 
-def test_a_connection_that_was_forgotten_comes_back_with_another_route() -> None:
+def test_a_connection_that_was_forgotten_comes_back_with_another_route():
     party = Party(forgets=True)
     party.say(1)
     party.ends["a"].hang_up("b")

@@ -42,7 +42,7 @@ def speak_again(party: Party, how: str) -> None:
     from_s=st.integers(2, 12),
     lasts_s=st.integers(1, int(SILENCE_S) - 1),
 )
-def test_a_short_silence_only_delays(how: str, times: list[int], from_s: int, lasts_s: int) -> None:
+def test_a_short_silence_only_delays(how, times, from_s, lasts_s):
     """In order. At whole seconds, so that much is due when the silence ends. What a node has sent
     who sleeps now arrives all the same."""
     party = Party(latency_s=1.0)
@@ -70,7 +70,7 @@ def test_a_short_silence_only_delays(how: str, times: list[int], from_s: int, la
 
 
 @pytest.mark.parametrize("how", SILENCES)
-def test_a_long_silence_cuts_connections(how: str) -> None:
+def test_a_long_silence_cuts_connections(how):
     """What was on its way to who hears nothing is lost; who is awake gets it."""
     to_b = HIGH_WATER_MARK if how != "the caller" else 0
     to_a = 2 if how != "the callee" else 0
@@ -102,7 +102,7 @@ def test_a_long_silence_cuts_connections(how: str) -> None:
     assert party.route() != first
 
 
-def test_silence_counts_from_its_beginning_whatever_its_causes() -> None:
+def test_silence_counts_from_its_beginning_whatever_its_causes():
     """Suspended, and before that is over, on another side: at no time in between was it heard."""
     party = Party()
     party.suspend("b")
@@ -115,7 +115,7 @@ def test_silence_counts_from_its_beginning_whatever_its_causes() -> None:
     assert not party.is_linked()
 
 
-def test_silence_begins_anew_once_something_was_heard() -> None:
+def test_silence_begins_anew_once_something_was_heard():
     party = Party()
     for _ in range(3):
         party.suspend("b")
@@ -125,7 +125,7 @@ def test_silence_begins_anew_once_something_was_heard() -> None:
     assert party.is_linked()
 
 
-def test_a_partition_is_between_its_sides_only() -> None:
+def test_a_partition_is_between_its_sides_only():
     party = Party("abc")
     party.network.part(frozenset("ab"))
     party.say(1)
@@ -137,7 +137,7 @@ def test_a_partition_is_between_its_sides_only() -> None:
     assert {event.peer for event in party.of("c", ev.LinkDown)} == {"a", "b"}
 
 
-def test_of_two_partitions_each_keeps_its_own() -> None:
+def test_of_two_partitions_each_keeps_its_own():
     party = Party("abc")
     party.network.part(frozenset("a"))
     party.network.part(frozenset("ab"))
@@ -154,7 +154,7 @@ def test_of_two_partitions_each_keeps_its_own() -> None:
 # -- crashes ---------------------------------------------------------------------------------------
 
 
-def test_what_the_dead_have_said_still_arrives() -> None:
+def test_what_the_dead_have_said_still_arrives():
     party = Party(latency_s=1.0)
     party.say(0)
     party.run(1.0)
@@ -174,7 +174,7 @@ def test_what_the_dead_have_said_still_arrives() -> None:
     assert party.in_flight() == 0
 
 
-def test_answers_to_the_dead_are_lost_and_counted() -> None:
+def test_answers_to_the_dead_are_lost_and_counted():
     party = Party(latency_s=1.0)
     party.say(0)
     party.run(1.0)
@@ -190,7 +190,7 @@ def test_answers_to_the_dead_are_lost_and_counted() -> None:
 
 @pytest.mark.parametrize("dead", ["a", "b"])
 @pytest.mark.parametrize("after_s", [0.0, 0.5, 20.0])
-def test_a_node_that_comes_back_has_a_new_connection(dead: str, after_s: float) -> None:
+def test_a_node_that_comes_back_has_a_new_connection(dead, after_s):
     """What it had queued is gone with it, and no node answers its former life."""
     party = Party(latency_s=1.0)
     party.say(0)
@@ -218,7 +218,7 @@ def test_a_node_that_comes_back_has_a_new_connection(dead: str, after_s: float) 
     assert party.clocks("a", ev.Answered) == [2]
 
 
-def test_no_node_answers_for_another() -> None:
+def test_no_node_answers_for_another():
     """A route belongs to who was called."""
     party = Party("abc")
     party.say(1)
@@ -230,7 +230,7 @@ def test_no_node_answers_for_another() -> None:
 
 
 @pytest.mark.parametrize("how", ["the callee", "the network"])
-def test_a_node_that_dies_unheard_takes_along_what_no_node_took(how: str) -> None:
+def test_a_node_that_dies_unheard_takes_along_what_no_node_took(how):
     """Everything that was sent has arrived or is counted."""
     party = Party(latency_s=1.0)
     fall_silent(party, how)
@@ -245,7 +245,7 @@ def test_a_node_that_dies_unheard_takes_along_what_no_node_took(how: str) -> Non
     assert party.network.messages_lost == 2
 
 
-def test_what_waits_for_a_lost_peer_can_be_forgotten() -> None:
+def test_what_waits_for_a_lost_peer_can_be_forgotten():
     party = Party(late="b")
     party.say(1, 2)
     party.ends["a"].forget("b")
@@ -256,7 +256,7 @@ def test_what_waits_for_a_lost_peer_can_be_forgotten() -> None:
 
 
 @pytest.mark.parametrize("heals", [True, False])
-def test_a_crash_where_no_node_hears_of_it_is_silence(heals: bool) -> None:
+def test_a_crash_where_no_node_hears_of_it_is_silence(heals):
     """Its caller is told when the network is whole again, or when the silence lasts too long."""
     party = Party()
     party.run(1.0)

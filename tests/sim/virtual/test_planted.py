@@ -1,12 +1,10 @@
 """The checks find what was planted, and complain about nothing in the same seeds without it."""
 
-from collections.abc import Callable
-
 import pytest
 
 from p2pgan.errors import CheckFailed
 from tests.sim.virtual import planted
-from tests.sim.virtual.planted import PLANTS, WATCHED_PLANTS, Plant
+from tests.sim.virtual.planted import PLANTS, WATCHED_PLANTS
 from tests.sim.virtual.trials import TRIAL_NODES, Recorded, clean_trial
 from tools.trials import trial
 
@@ -46,9 +44,7 @@ def seeds_needed(seeds: range, *, watched: bool) -> tuple[int, CheckFailed]:
 
 
 @pytest.mark.parametrize("plant", UNAIMED, ids=lambda plant: plant.__name__)
-def test_a_planted_mistake_is_found(
-    plant: Plant, monkeypatch: pytest.MonkeyPatch, record_property: Callable[[str, object], None]
-) -> None:
+def test_a_planted_mistake_is_found(plant, monkeypatch, record_property):
     with monkeypatch.context() as patch:
         plant(patch)
         watched = plant in WATCHED_PLANTS
@@ -61,7 +57,7 @@ def test_a_planted_mistake_is_found(
 
 
 @pytest.mark.parametrize("name", AIMED)
-def test_a_rare_mistake_is_found_under_faults_that_aim_at_it(name, monkeypatch, tmp_path) -> None:
+def test_a_rare_mistake_is_found_under_faults_that_aim_at_it(name, monkeypatch, tmp_path):
     def play(seed: int, folder: str) -> None:
         Recorded(tmp_path / folder, seed=seed, virtual=AIMED[name]).play()
 

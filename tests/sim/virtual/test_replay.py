@@ -1,7 +1,6 @@
 """Playing a run once more: the same to the record, or the first difference is named."""
 
 import json
-from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -12,14 +11,12 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.output import Finished
-from p2pgan.sim.output import Finished as Lockstep
 from p2pgan.sim.virtual import replay as module
 from p2pgan.sim.virtual.replay import check_same, first_play
 from p2pgan.sim.virtual.run import simulate
 
 pytestmark = pytest.mark.slow
 
-Virtual = Callable[..., Finished]
 
 EVENTFUL: dict[str, Any] = {
     "train": "gradient-free",
@@ -35,7 +32,7 @@ def again(first: Finished, out: Path) -> Finished:
     return simulate(config, Path("no-data-needed"), out, name=name)
 
 
-def test_a_run_is_the_same_twice(virtual: Virtual, tmp_path: Path) -> None:
+def test_a_run_is_the_same_twice(virtual, tmp_path):
     """And a replay can be replayed."""
     first = virtual("a name of its own", nodes=8, made_up=EVENTFUL)
     second = again(first, tmp_path / "second")
@@ -46,7 +43,7 @@ def test_a_run_is_the_same_twice(virtual: Virtual, tmp_path: Path) -> None:
     assert check_same(second.directory, third.directory) == count
 
 
-def test_networks_are_the_same_twice(virtual: Virtual, tmp_path: Path) -> None:
+def test_networks_are_the_same_twice(virtual, tmp_path):
     first = virtual(made_up={"speeds": "lognormal:0.5", "latency_s": "0.003"})
     second = again(first, tmp_path / "second")
     check_same(first.directory, second.directory)
@@ -55,20 +52,20 @@ def test_networks_are_the_same_twice(virtual: Virtual, tmp_path: Path) -> None:
         assert one == other
 
 
-def test_another_seed_is_another_run(virtual: Virtual) -> None:
+def test_another_seed_is_another_run(virtual):
     first, second = (virtual(str(seed), nodes=8, seed=seed, made_up=EVENTFUL) for seed in (0, 1))
     with pytest.raises(RecordError, match="record 1"):
         check_same(first.directory, second.directory)
 
 
 @pytest.fixture
-def pair(virtual: Virtual, tmp_path: Path) -> tuple[RunDirectory, RunDirectory]:
+def pair(virtual, tmp_path):
     """A run, and what will be its replay once the test has changed it."""
     first = virtual(made_up=EVENTFUL)
     return first.directory, again(first, tmp_path / "second").directory
 
 
-def test_a_record_that_differs_is_named(pair: tuple[RunDirectory, RunDirectory]) -> None:
+def test_a_record_that_differs_is_named(pair):
     first, second = pair
     lines = second.events.read_text().splitlines()
     changed = json.loads(lines[20])
@@ -82,9 +79,7 @@ def test_a_record_that_differs_is_named(pair: tuple[RunDirectory, RunDirectory])
 
 
 @pytest.mark.parametrize("shorter", [0, 1])
-def test_a_log_that_ends_early_is_another(
-    pair: tuple[RunDirectory, RunDirectory], shorter: int
-) -> None:
+def test_a_log_that_ends_early_is_another(pair, shorter):
     *lines, _outcome = pair[shorter].events.read_text().splitlines(keepends=True)
     pair[shorter].events.write_text("".join(lines[:-1]))
     with pytest.raises(RecordError, match="no further record") as caught:
@@ -92,9 +87,7 @@ def test_a_log_that_ends_early_is_another(
     assert f"record {len(lines)}" in caught.value.at
 
 
-def test_what_each_play_has_of_its_own_is_no_difference(
-    pair: tuple[RunDirectory, RunDirectory],
-) -> None:
+def test_what_each_play_has_of_its_own_is_no_difference(pair):
     first, second = pair
     lines = second.events.read_text().splitlines()
     started = json.loads(lines[0])
@@ -105,9 +98,7 @@ def test_what_each_play_has_of_its_own_is_no_difference(
 
 
 @pytest.mark.parametrize("content", [None, b"{", b"\xff", b"5\n", b'{"no": "kind"}\n'])
-def test_a_log_that_is_none_is_one_line(
-    pair: tuple[RunDirectory, RunDirectory], content: bytes | None
-) -> None:
+def test_a_log_that_is_none_is_one_line(pair, content):
     first, second = pair
     if content is None:
         first.events.unlink()
@@ -121,7 +112,7 @@ def test_a_log_that_is_none_is_one_line(
 # -- what cannot be replayed -----------------------------------------------------------------------
 
 
-def test_a_run_by_another_clock_is_refused(simulated: Callable[..., Lockstep]) -> None:
+def test_a_run_by_another_clock_is_refused(simulated):
     finished = simulated(iterations=10)
     with pytest.raises(P2PGanError, match="virtual time") as caught:
         first_play(finished.directory.path)
@@ -129,20 +120,20 @@ def test_a_run_by_another_clock_is_refused(simulated: Callable[..., Lockstep]) -
 
 
 @pytest.mark.always
-def test_a_folder_without_a_run_is_refused(tmp_path: Path) -> None:
+def test_a_folder_without_a_run_is_refused(tmp_path):
     for path in (tmp_path, tmp_path / "none"):
         with pytest.raises(RecordError, match="a run directory"):
             first_play(path)
 
 
-def test_a_run_that_was_interrupted_is_refused(virtual: Virtual) -> None:
+def test_a_run_that_was_interrupted_is_refused(virtual):
     finished = virtual(made_up=EVENTFUL)
     finished.directory.write_summary({**finished.summary, "interrupted": True})
     with pytest.raises(P2PGanError, match="interrupted"):
         first_play(finished.directory.path)
 
 
-def test_the_threads_of_the_first_play_are_those_of_the_second(virtual: Virtual) -> None:
+def test_the_threads_of_the_first_play_are_those_of_the_second(virtual):
     finished = virtual(made_up=EVENTFUL)
     config, name = first_play(finished.directory.path)
     assert config.engine.threads == finished.directory.read_run_toml()["run"]["threads"]
@@ -181,8 +172,8 @@ def test_only_a_difference_that_begins_as_rounding_is_drift(tmp_path, losses, ro
     ("interrupted", "reached_s", "kept"), [(True, 4, "old"), (True, 6, "new"), (False, 4, "new")]
 )
 def test_a_resumed_run_replaces_the_old_one_unless_it_is_interrupted_sooner(
-    tmp_path: Path, monkeypatch, interrupted, reached_s, kept
-) -> None:
+    tmp_path, monkeypatch, interrupted, reached_s, kept
+):
     def played(folder: Path, mark: str, interrupted: bool, duration_s: float):
         summary = {"mark": mark, "interrupted": interrupted, "virtual": {"duration_s": duration_s}}
         directory = RunDirectory(folder)
@@ -210,7 +201,7 @@ def test_a_resumed_run_replaces_the_old_one_unless_it_is_interrupted_sooner(
     [(1 + 1e-7, {"fid": 9.0}, True), (1.01, {}, False), (1 + 1e-7, {"round": 3}, False)],
 )
 def test_only_scores_may_drift_and_only_after_a_difference_of_rounding(
-    tmp_path: Path, first, last, is_same
+    tmp_path, first, last, is_same
 ):
     logs = {"a": [{"fid": 1.0}, {"round": 2}], "b": [{"fid": first}, {"round": 2, **last}]}
     for name, records in logs.items():

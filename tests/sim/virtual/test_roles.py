@@ -29,12 +29,12 @@ def boots(number: int) -> str:
 
 
 @pytest.fixture
-def directory(tmp_path: Path) -> RunDirectory:
+def directory(tmp_path):
     return RunDirectory.create(tmp_path / "run", name="run")
 
 
 @pytest.fixture
-def peers(directory: RunDirectory) -> tuple[CohortNodes, StandInCohort]:
+def peers(directory):
     config = RunConfig(
         algorithm="gossip",
         nodes=3,
@@ -48,7 +48,7 @@ def peers(directory: RunDirectory) -> tuple[CohortNodes, StandInCohort]:
     return CohortNodes(design, cohort, directory, "run"), cohort
 
 
-def test_a_peer_is_a_row_of_the_cohort(peers: tuple[CohortNodes, StandInCohort]) -> None:
+def test_a_peer_is_a_row_of_the_cohort(peers):
     factory, cohort = peers
     role = factory.role("1", boots(1), write_checkpoint)
     assert isinstance(role.machine, PeerMachine)
@@ -58,9 +58,7 @@ def test_a_peer_is_a_row_of_the_cohort(peers: tuple[CohortNodes, StandInCohort])
     assert role.snapshot == {}
 
 
-def test_a_second_life_goes_on_from_the_checkpoint(
-    peers: tuple[CohortNodes, StandInCohort], directory: RunDirectory
-) -> None:
+def test_a_second_life_goes_on_from_the_checkpoint(peers, directory):
     factory, cohort = peers
     first = factory.role("1", boots(1), write_checkpoint)
     first.work.train(10)
@@ -76,9 +74,7 @@ def test_a_second_life_goes_on_from_the_checkpoint(
     assert directory.checkpoint("1").is_file()
 
 
-def test_a_second_life_without_a_checkpoint_begins_anew(
-    peers: tuple[CohortNodes, StandInCohort],
-) -> None:
+def test_a_second_life_without_a_checkpoint_begins_anew(peers):
     factory, cohort = peers
     start = cohort.vectors["G"][1].clone()
     factory.role("1", boots(1), write_checkpoint)
@@ -88,7 +84,7 @@ def test_a_second_life_without_a_checkpoint_begins_anew(
     assert second.machine.statistics().iterations == 0
 
 
-def test_what_is_saved_goes_to_the_node_s_disk(peers: tuple[CohortNodes, StandInCohort]) -> None:
+def test_what_is_saved_goes_to_the_node_s_disk(peers):
     written: list[Path] = []
     role = peers[0].role("2", boots(1), lambda path, data: written.append(path))
     path = role.work.save(b"")
@@ -105,9 +101,7 @@ def test_what_is_saved_goes_to_the_node_s_disk(peers: tuple[CohortNodes, StandIn
         ("md-gan", "coordinator", GeneratorWork),
     ],
 )
-def test_with_a_coordinator_all_have_networks_of_their_own(
-    directory: RunDirectory, algorithm: str, node: str, work: type
-) -> None:
+def test_with_a_coordinator_all_have_networks_of_their_own(directory, algorithm, node, work):
     factory = coordinated(directory, algorithm)
     role = factory.role(node, boots(1), write_checkpoint)
     assert type(role.work) is work
@@ -120,7 +114,7 @@ def coordinated(directory: RunDirectory, algorithm: str) -> CoordinatedNodes:
     return CoordinatedNodes(experiment, whole_overlay(experiment), directory, "run")
 
 
-def test_a_coordinator_goes_on_from_its_checkpoint(directory: RunDirectory) -> None:
+def test_a_coordinator_goes_on_from_its_checkpoint(directory):
     factory = coordinated(directory, "fl-gan")
     first = factory.role("coordinator", boots(1), write_checkpoint)
     assert isinstance(first.work, ModelWork)
@@ -140,7 +134,7 @@ SLOW = {"1": 1e6, "2": 1e6}
 
 @pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["standalone", "gossip", "gosgd", "push-sum", "ad-psgd"])
-def test_a_crash_after_a_checkpoint_changes_nothing(tmp_path: Path, algorithm: str) -> None:
+def test_a_crash_after_a_checkpoint_changes_nothing(tmp_path, algorithm):
     """It draws the same neighbors, weighs the same, and makes the same networks; what was on its
     way is lost, and in push-sum the weight with it."""
     ends = []

@@ -4,7 +4,6 @@ import json
 import os
 import signal
 import statistics
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -56,7 +55,6 @@ pytestmark = pytest.mark.slow
 
 T = TypeVar("T")
 
-Virtual = Callable[..., Finished]
 
 MADE_UP: dict[str, Any] = {"train": "gradient-free"}
 """No data, no networks."""
@@ -78,7 +76,7 @@ def bodies(finished: Finished, kind: type[T]) -> list[T]:
     return [record.body for record in log(finished) if isinstance(record.body, kind)]
 
 
-def test_the_directory_is_as_contracted(virtual: Virtual) -> None:
+def test_the_directory_is_as_contracted(virtual):
     finished = virtual()
     assert files(finished.directory.path) == {
         "run.toml",
@@ -105,7 +103,7 @@ def test_the_directory_is_as_contracted(virtual: Virtual) -> None:
     assert times == sorted(times)
 
 
-def test_the_summary_says_what_the_log_says(virtual: Virtual) -> None:
+def test_the_summary_says_what_the_log_says(virtual):
     finished = virtual(made_up={"speeds": "lognormal:0.5"})
     summary = finished.summary
     assert summary == finished.directory.read_summary()
@@ -132,9 +130,7 @@ def networks(finished: Finished) -> dict[str, torch.Tensor]:
 
 
 @pytest.mark.parametrize("speeds", ["equal", "lognormal:1"])
-def test_alone_all_learn_what_they_learn_in_lockstep(
-    virtual: Virtual, tmp_path: Path, speeds: str
-) -> None:
+def test_alone_all_learn_what_they_learn_in_lockstep(virtual, tmp_path, speeds):
     """Without exchanges the pace does not matter."""
     finished = virtual(algorithm="standalone", made_up={"speeds": speeds})
     config = RunConfig(
@@ -157,7 +153,7 @@ def test_alone_all_learn_what_they_learn_in_lockstep(
 @pytest.mark.parametrize(
     ("algorithm", "rule"), [("fl-gan", "mean"), ("md-gan", "mean"), ("md-gan", "odds")]
 )
-def test_coordinators_and_workers_run(virtual: Virtual, algorithm: str, rule: Any) -> None:
+def test_coordinators_and_workers_run(virtual, algorithm, rule):
     judges = JudgesConfig(rule=rule)
     finished = virtual(algorithm=algorithm, iterations=9, exchange_every=3, judges=judges)
     assert finished.summary["iterations"] == 9
@@ -166,7 +162,7 @@ def test_coordinators_and_workers_run(virtual: Virtual, algorithm: str, rule: An
     assert finished.directory.checkpoint("coordinator").is_file()
 
 
-def test_a_free_rider_only_pretends_to_train(virtual: Virtual) -> None:
+def test_a_free_rider_only_pretends_to_train(virtual):
     """It makes as many rounds as the others, of which it has no losses to tell."""
     finished = virtual(attack=AttackConfig(kind="free-rider", members=("1",)))
     losses: dict[str, set[bool]] = {}
@@ -184,9 +180,7 @@ def test_a_free_rider_only_pretends_to_train(virtual: Virtual) -> None:
     ("every_s", "times"),
     [(0.1, [0.1, 0.2, 0.3, 0.4]), (None, [0.4 / 10 * n for n in range(1, 11)]), (0.0, [])],
 )
-def test_nodes_are_looked_at_in_virtual_time(
-    virtual: Virtual, every_s: float | None, times: list[float]
-) -> None:
+def test_nodes_are_looked_at_in_virtual_time(virtual, every_s, times):
     """But while they have done nothing yet. Their consensus is measured once more at the end."""
     finished = virtual(made_up={**MADE_UP, "score_every_s": every_s, "score_nodes": 2})
     *looks, end_s = [record.time_s for record in of(finished, Consensus)]
@@ -199,7 +193,7 @@ def test_nodes_are_looked_at_in_virtual_time(
     assert {record.node for record in scored} <= {"0", "2"}
 
 
-def test_a_run_that_waits_for_long_is_looked_at_until_its_end(virtual: Virtual) -> None:
+def test_a_run_that_waits_for_long_is_looked_at_until_its_end(virtual):
     """Two of three messages are lost: swaps wait, ten times as long as the training takes. Looks
     become rarer, and try discriminators as well."""
     finished = virtual(
@@ -218,7 +212,7 @@ def test_a_run_that_waits_for_long_is_looked_at_until_its_end(virtual: Virtual) 
     assert {*looks} <= tried
 
 
-def test_a_look_saves_images_and_measures_distances(virtual: Virtual) -> None:
+def test_a_look_saves_images_and_measures_distances(virtual):
     """Of all nodes that may save some, whichever is scored, and once more by the nodes
     themselves at their end."""
     finished = virtual(samples=SamplesConfig(nodes=2), made_up={"score_nodes": 1})
@@ -232,7 +226,7 @@ def test_a_look_saves_images_and_measures_distances(virtual: Virtual) -> None:
     assert list(last.distances.values()) == pytest.approx(wanted)
 
 
-def test_the_end_comes_when_it_was_asked_for(virtual: Virtual) -> None:
+def test_the_end_comes_when_it_was_asked_for(virtual):
     finished = virtual(iterations=10**6, made_up={**MADE_UP, "duration_s": 1.23, "score_nodes": 1})
     assert finished.summary["virtual"]["duration_s"] == pytest.approx(1.23)
     assert finished.summary["interrupted"] is False
@@ -241,9 +235,7 @@ def test_the_end_comes_when_it_was_asked_for(virtual: Virtual) -> None:
 
 
 @pytest.mark.parametrize("pauses", [0.0, 36000.0])
-def test_no_node_makes_more_than_it_has_time_for(
-    virtual: Virtual, tmp_path: Path, pauses: float
-) -> None:
+def test_no_node_makes_more_than_it_has_time_for(virtual, tmp_path, pauses):
     """Though others are done sooner, and what has begun is computed with them."""
     path = tmp_path / "speeds.csv"
     path.write_text("node,speed\n0,100\n1,1\n2,1\n")
@@ -260,13 +252,13 @@ def test_no_node_makes_more_than_it_has_time_for(
         assert told.iterations == int(trained_s / 0.01 + 1e-6)  # type: ignore[union-attr]
 
 
-def test_with_equal_machines_all_are_stopped_at_the_end_of_a_round(virtual: Virtual) -> None:
+def test_with_equal_machines_all_are_stopped_at_the_end_of_a_round(virtual):
     """A node that begins the next one has made nothing of it."""
     finished = virtual(iterations=10**6, made_up={"duration_s": 0.2, "score_every_s": 0.0})
     assert summarise(finished.directory).iterations == 20
 
 
-def test_an_interrupt_stops_all_nodes_and_saves(virtual: Virtual) -> None:
+def test_an_interrupt_stops_all_nodes_and_saves(virtual):
     def interrupt(progress: Progress) -> None:
         assert progress.living == progress.nodes == 3
         assert 0 < progress.virtual_s < progress.horizon_s
@@ -288,7 +280,7 @@ def test_an_interrupt_stops_all_nodes_and_saves(virtual: Virtual) -> None:
 
 
 @pytest.mark.parametrize("train", ["gradient-free", "none"])
-def test_the_protocol_is_tried_without_data(virtual: Virtual, train: str) -> None:
+def test_the_protocol_is_tried_without_data(virtual, train):
     finished = virtual(nodes=30, overlay="ring", dataset="mnist", made_up={"train": train})
     assert finished.summary["virtual"]["survivors"] == 30
     assert finished.summary["traffic"]["messages"] == 30 * 4
@@ -309,7 +301,7 @@ FAULTY: dict[str, Any] = {
 }
 
 
-def test_faults_are_written_and_counted(virtual: Virtual) -> None:
+def test_faults_are_written_and_counted(virtual):
     finished = virtual(nodes=8, iterations=200, made_up=FAULTY)
     told = finished.summary["virtual"]["faults"]
     assert set(told) >= {"crash", "late", "partition", "freeze"}
@@ -325,9 +317,7 @@ def test_faults_are_written_and_counted(virtual: Virtual) -> None:
 
 
 @pytest.mark.parametrize("fault", [{"delay_rounds": 3.0}, {"duplication": 1.0}, {"loss": 0.4}])
-def test_vectors_of_several_chunks_arrive_whole_or_not_at_all(
-    virtual: Virtual, fault: dict[str, float]
-) -> None:
+def test_vectors_of_several_chunks_arrive_whole_or_not_at_all(virtual, fault):
     finished = virtual(
         nodes=4,
         overlay="complete",
@@ -344,9 +334,7 @@ def test_vectors_of_several_chunks_arrive_whole_or_not_at_all(
 
 
 @pytest.mark.parametrize("duration_s", [0.0, 0.25])
-def test_a_run_ends_though_a_node_sleeps_for_ever(
-    virtual: Virtual, tmp_path: Path, duration_s: float
-) -> None:
+def test_a_run_ends_though_a_node_sleeps_for_ever(virtual, tmp_path, duration_s):
     """It is away after its last session."""
     path = tmp_path / "sessions.csv"
     path.write_text("node,on_s,off_s\n0,0,100\n1,0,0.05\n2,0,100\n")
@@ -357,9 +345,7 @@ def test_a_run_ends_though_a_node_sleeps_for_ever(
 
 
 @pytest.mark.always
-def test_a_node_that_is_forgotten_is_found(
-    virtual: Virtual, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_node_that_is_forgotten_is_found(virtual, monkeypatch):
     """Nothing is due any more, and a node is left: a run does not go on for ever."""
     monkeypatch.setattr(VirtualWorker, "_trained", lambda worker: None)
     monkeypatch.setattr(BoundedWaits, "sweep", lambda invariant: None)
@@ -367,7 +353,7 @@ def test_a_node_that_is_forgotten_is_found(
         virtual(made_up=MADE_UP)
 
 
-def test_if_all_crash_for_good_there_is_a_summary_without_scores(virtual: Virtual) -> None:
+def test_if_all_crash_for_good_there_is_a_summary_without_scores(virtual):
     finished = virtual(made_up={**MADE_UP, "crash": 1.0})
     assert finished.summary["virtual"]["survivors"] == 0
     assert finished.summary["virtual"]["faults"] == {"crash": 3}
@@ -403,9 +389,7 @@ def test_if_all_crash_for_good_there_is_a_summary_without_scores(virtual: Virtua
         ),
     ],
 )
-def test_what_cannot_be_run_is_one_line(
-    virtual: Virtual, tmp_path: Path, settings: dict[str, Any], at: str
-) -> None:
+def test_what_cannot_be_run_is_one_line(virtual, tmp_path, settings, at):
     with pytest.raises(P2PGanError) as caught:
         virtual(**settings)
     assert at in caught.value.at
@@ -413,14 +397,14 @@ def test_what_cannot_be_run_is_one_line(
     assert list(tmp_path.iterdir()) == [], "nothing is written"
 
 
-def test_an_earlier_run_is_not_written_over(virtual: Virtual) -> None:
+def test_an_earlier_run_is_not_written_over(virtual):
     virtual(made_up=MADE_UP)
     with pytest.raises(RecordError, match="not empty"):
         virtual(made_up=MADE_UP)
 
 
 @pytest.mark.always
-def test_a_preset_is_resolved_before_anything_is_made_of_it() -> None:
+def test_a_preset_is_resolved_before_anything_is_made_of_it():
     config = RunConfig(nodes=2, virtual=VirtualConfig(preset="extreme", **MADE_UP), device="cpu")
     design = prepared(config, Path("none"))
     assert isinstance(design, StandIn)
@@ -430,7 +414,7 @@ def test_a_preset_is_resolved_before_anything_is_made_of_it() -> None:
         prepared(RunConfig(algorithm="centralised", device="cpu"), Path("none"))
 
 
-def test_images_reach_all_nodes_of_a_ring_at_their_own_pace(virtual: Virtual) -> None:
+def test_images_reach_all_nodes_of_a_ring_at_their_own_pace(virtual):
     """The one on the other side has them of a neighbor: no node sends networks."""
     replay = ReplayConfig(images=5, alone=0.1)
     settings: dict[str, Any] = {"algorithm": "gossip-samples", "replay": replay, "nodes": 4}
@@ -448,7 +432,7 @@ def test_images_reach_all_nodes_of_a_ring_at_their_own_pace(virtual: Virtual) ->
         assert all(origin in store for origin in origins)
 
 
-def test_lies_reach_others_in_virtual_time_and_clipping_withstands_them(virtual: Virtual) -> None:
+def test_lies_reach_others_in_virtual_time_and_clipping_withstands_them(virtual):
     """Scores are distances from what all nodes could reach together."""
     attack = AttackConfig(kind="scaled", strength=100.0, members=("3",))
     settings = {"made_up": MADE_UP, "nodes": 8, "iterations": 400, "attack": attack}
@@ -463,7 +447,7 @@ def test_lies_reach_others_in_virtual_time_and_clipping_withstands_them(virtual:
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "fl-gan"])
-def test_rounded_networks_are_exchanged_as_all_others(virtual: Virtual, algorithm: str) -> None:
+def test_rounded_networks_are_exchanged_as_all_others(virtual, algorithm):
     """By the machines of the daemons; what is sent comes, and has the announced size."""
     finished = virtual(
         algorithm=algorithm,
@@ -510,7 +494,7 @@ def test_the_last_report_has_the_scores_of_nodes_that_ended_early(tmp_path):
 
 
 @pytest.mark.always
-def test_too_many_voters_are_refused_before_their_overlay_is_built(tmp_path: Path) -> None:
+def test_too_many_voters_are_refused_before_their_overlay_is_built(tmp_path):
     config = RunConfig(nodes=10**6, final="agree", virtual=VirtualConfig(train="none"))
     with pytest.raises(ConfigError, match="at most 3,000"):
         prepared(config, tmp_path)

@@ -19,7 +19,7 @@ def config(kind: Any = "gradient-free", **settings: Any) -> RunConfig:
     return RunConfig(nodes=5, device="cpu", virtual=VirtualConfig(train=kind), **settings)
 
 
-def test_there_are_a_few_numbers_per_node() -> None:
+def test_there_are_a_few_numbers_per_node():
     model = stand_in_model()
     assert [model.networks[net].size for net in NETS] == [12, 5]
     cohort = StandInCohort(stand_in(config()))
@@ -29,7 +29,7 @@ def test_there_are_a_few_numbers_per_node() -> None:
     }
 
 
-def test_an_iteration_pulls_each_node_towards_its_own_optimum() -> None:
+def test_an_iteration_pulls_each_node_towards_its_own_optimum():
     """Many at once are as one by one; the others stand still."""
     design = stand_in(config())
     cohort = StandInCohort(design)
@@ -49,14 +49,14 @@ def test_an_iteration_pulls_each_node_towards_its_own_optimum() -> None:
     assert (cohort.vectors["G"] != expected["G"]).any(1).all(), "all, if no node is named"
 
 
-def test_what_is_not_trained_does_not_move() -> None:
+def test_what_is_not_trained_does_not_move():
     cohort = StandInCohort(stand_in(config("none")))
     cohort.vectors["G"].fill_(1.0)
     cohort.train(50)
     assert (cohort.vectors["G"] == 1.0).all()
 
 
-def test_a_score_is_the_distance_from_what_all_could_reach_together() -> None:
+def test_a_score_is_the_distance_from_what_all_could_reach_together():
     design = stand_in(config())
     optima = torch.stack([design.optimum(node, "G") for node in design.nodes])
     mean = optima.mean(0)
@@ -69,7 +69,7 @@ def test_a_score_is_the_distance_from_what_all_could_reach_together() -> None:
     assert design.judge(optima[2], "1") > 1.0
 
 
-def test_optima_come_from_the_seed_and_differ() -> None:
+def test_optima_come_from_the_seed_and_differ():
     one, again = (stand_in(config(seed=3)) for _ in range(2))
     other = stand_in(config(seed=4))
     assert torch.equal(one.optimum("1", "G"), again.optimum("1", "G"))
@@ -77,7 +77,7 @@ def test_optima_come_from_the_seed_and_differ() -> None:
     assert not torch.equal(one.optimum("1", "G"), one.optimum("2", "G"))
 
 
-def test_what_depends_on_the_rest_is_resolved() -> None:
+def test_what_depends_on_the_rest_is_resolved():
     design = stand_in(msgspec.structs.replace(config(), nodes=None, overlay="ring"))
     assert design.config.nodes == len(design.nodes)
     assert design.config.exchange_every == design.exchange_every > 0
@@ -99,7 +99,7 @@ def test_what_depends_on_the_rest_is_resolved() -> None:
         ({"overlay": "rign"}, "--overlay"),
     ],
 )
-def test_what_needs_data_or_networks_is_refused(settings: dict[str, Any], at: str) -> None:
+def test_what_needs_data_or_networks_is_refused(settings, at):
     with pytest.raises(P2PGanError) as caught:
         stand_in(config(**settings))
     assert at in caught.value.at

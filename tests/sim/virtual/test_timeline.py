@@ -18,7 +18,7 @@ def play(timeline: Timeline) -> None:
 
 @pytest.mark.slow
 @given(st.lists(st.tuples(INSTANTS, st.booleans()), max_size=30))
-def test_things_happen_in_order_unless_they_are_called_off(plan: list[tuple[float, bool]]) -> None:
+def test_things_happen_in_order_unless_they_are_called_off(plan):
     """Those of one instant in the order in which they were set."""
     timeline, happened = Timeline(), list[tuple[float, int]]()
 
@@ -37,7 +37,7 @@ def test_things_happen_in_order_unless_they_are_called_off(plan: list[tuple[floa
     assert all(due.is_off for due in dues)
 
 
-def test_looks_do_not_keep_each_other_awake() -> None:
+def test_looks_do_not_keep_each_other_awake():
     timeline, looks = Timeline(), list[tuple[str, float]]()
 
     def look(who: str, every_s: float) -> None:
@@ -60,7 +60,7 @@ def test_looks_do_not_keep_each_other_awake() -> None:
     ]
 
 
-def test_what_is_late_happens_now_and_behind_what_was_due() -> None:
+def test_what_is_late_happens_now_and_behind_what_was_due():
     timeline, happened = Timeline(), list[str]()
 
     def first() -> None:
@@ -74,7 +74,7 @@ def test_what_is_late_happens_now_and_behind_what_was_due() -> None:
     assert timeline.now == 3.0
 
 
-def test_things_may_call_each_other_off() -> None:
+def test_things_may_call_each_other_off():
     timeline, happened = Timeline(), list[int]()
     dues: list[Due] = []
     dues.append(timeline.at(1.0, lambda: dues[1].call_off()))
@@ -88,17 +88,17 @@ def test_things_may_call_each_other_off() -> None:
 
 
 @pytest.fixture
-def fired() -> list[tuple[float, str]]:
+def fired():
     return []
 
 
 @pytest.fixture
-def timers(fired: list[tuple[float, str]]) -> Timers:
+def timers(fired):
     timeline = Timeline()
     return Timers(timeline, lambda name: fired.append((timeline.now, name)))
 
 
-def test_a_timer_fires_once_and_is_not_set_then(timers: Timers, fired: list[object]) -> None:
+def test_a_timer_fires_once_and_is_not_set_then(timers, fired):
     timers["a"] = 2.0
     timers["b"] = 1.0
     assert dict(timers) == {"a": 2.0, "b": 1.0}
@@ -108,9 +108,7 @@ def test_a_timer_fires_once_and_is_not_set_then(timers: Timers, fired: list[obje
 
 
 @pytest.mark.parametrize("again_s", [1.0, 3.0])
-def test_a_timer_that_is_set_again_counts_anew(
-    timers: Timers, fired: list[object], again_s: float
-) -> None:
+def test_a_timer_that_is_set_again_counts_anew(timers, fired, again_s):
     timers["a"] = 2.0
     timers["a"] = again_s
     assert timers["a"] == again_s
@@ -118,7 +116,7 @@ def test_a_timer_that_is_set_again_counts_anew(
     assert fired == [(again_s, "a")]
 
 
-def test_a_timer_that_is_cancelled_does_not_fire(timers: Timers, fired: list[object]) -> None:
+def test_a_timer_that_is_cancelled_does_not_fire(timers, fired):
     timers["a"] = timers["b"] = timers["c"] = 2.0
     assert timers.pop("a", None) == 2.0
     assert timers.pop("a", None) is None
@@ -128,7 +126,7 @@ def test_a_timer_that_is_cancelled_does_not_fire(timers: Timers, fired: list[obj
     assert fired == [(1.0, "b")]
 
 
-def test_timers_of_one_instant_may_cancel_each_other(fired: list[tuple[float, str]]) -> None:
+def test_timers_of_one_instant_may_cancel_each_other(fired):
     timeline = Timeline()
 
     def fire(name: str) -> None:
@@ -141,7 +139,7 @@ def test_timers_of_one_instant_may_cancel_each_other(fired: list[tuple[float, st
     assert fired == [(1.0, "a")]
 
 
-def test_a_timer_may_set_itself_again(fired: list[tuple[float, str]]) -> None:
+def test_a_timer_may_set_itself_again(fired):
     timeline = Timeline()
 
     def fire(name: str) -> None:
@@ -155,7 +153,7 @@ def test_a_timer_may_set_itself_again(fired: list[tuple[float, str]]) -> None:
     assert fired == [(1.0, "a"), (2.0, "a"), (3.0, "a")]
 
 
-def test_held_timers_fire_when_they_are_released_unless_they_are_taken_back() -> None:
+def test_held_timers_fire_when_they_are_released_unless_they_are_taken_back():
     """As a daemon that wakes reads its messages first, one of which may end a deadline."""
     timeline, told = Timeline(), list[str]()
     timers = Timers(timeline, told.append)

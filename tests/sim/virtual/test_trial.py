@@ -48,20 +48,20 @@ TRACED_S = 120.0
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_no_check_fails(seed: int) -> None:
+def test_no_check_fails(seed):
     assert clean_trial(seed, watched=False).events > 0
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sorted({*SEEDS_OF_MANY} - {8}))  # it takes longer than all others
-def test_no_check_fails_among_many(seed: int) -> None:
+def test_no_check_fails_among_many(seed):
     """Hubs have more connections here, and queues more to hold."""
     assert trial(seed).events > 0
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", WATCHED_SEEDS)
-def test_no_check_fails_with_failure_detection(seed: int) -> None:
+def test_no_check_fails_with_failure_detection(seed):
     assert clean_trial(seed, watched=True).events > 0
 
 
@@ -80,7 +80,7 @@ def tried(seeds: Iterable[int]) -> set[str]:
 
 
 @pytest.mark.slow
-def test_the_seeds_try_every_algorithm_overlay_and_fault() -> None:
+def test_the_seeds_try_every_algorithm_overlay_and_fault():
     found = tried(SEEDS_OF_MANY)
     assert found == tried(WATCHED_SEEDS) == tried(range(SEEDS)) == tried(range(200))
     assert found >= {*ALGORITHMS, *OVERLAYS, *FAULTS}
@@ -98,7 +98,7 @@ def trace_of(seed: int, folder: Path, threads: int) -> str:
 
 
 @pytest.mark.slow
-def test_a_seed_has_one_trace_on_any_number_of_threads(tmp_path: Path) -> None:
+def test_a_seed_has_one_trace_on_any_number_of_threads(tmp_path):
     traces = set()
     for seed in range(TRACED):
         found = {trace_of(seed, tmp_path / f"{seed}-{n}", threads=n) for n in (1, 2)}
@@ -117,20 +117,18 @@ SWAP_SEEDS = range(50)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", SWAP_SEEDS)
 @pytest.mark.thinned
-def test_one_discriminator_dies_with_its_node(seed: int) -> None:
+def test_one_discriminator_dies_with_its_node(seed):
     result = swap_trial(seed)
     assert result.killed != result.partner
     assert result.moves, "no node has swapped"
 
 
-def test_the_seeds_try_every_overlay_with_good_and_bad_links() -> None:
+def test_the_seeds_try_every_overlay_with_good_and_bad_links():
     tried = {(config.overlay, config.virtual.loss > 0) for config in map(drawn_swaps, SWAP_SEEDS)}
     assert len(tried) == 2 * len(SWAP_OVERLAYS)
 
 
-def test_a_node_that_gives_away_what_it_may_have_to_return_is_found_out(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_node_that_gives_away_what_it_may_have_to_return_is_found_out(monkeypatch):
     """A node that takes a discriminator thinks the swap over before the other has got its own."""
     keep = Swaps.keep
 

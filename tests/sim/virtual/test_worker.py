@@ -94,7 +94,7 @@ class Shop:
         return [(at_s, event.iterations) for at_s, event in self.done[node]]
 
 
-def test_training_lasts_as_long_as_the_machine_needs() -> None:
+def test_training_lasts_as_long_as_the_machine_needs():
     shop = Shop(a=0.5, b=2.0)
     shop.train(4)
     assert shop.works["a"].iterations == 0, "nothing is computed before it is due"
@@ -106,7 +106,7 @@ def test_training_lasts_as_long_as_the_machine_needs() -> None:
     assert shop.is_new == [True, True]
 
 
-def test_all_that_have_begun_are_computed_with_the_first_that_is_due() -> None:
+def test_all_that_have_begun_are_computed_with_the_first_that_is_due():
     shop = Shop(a=1.0, b=2.0, c=3.0)
     shop.train(2, "a", "b")
     shop.timeline.at(1.0, lambda: shop.train(3, "c"))
@@ -117,7 +117,7 @@ def test_all_that_have_begun_are_computed_with_the_first_that_is_due() -> None:
     assert [shop.ends(node)[-1] for node in "abc"] == [(3.5, 1), (4.0, 2), (10.0, 3)]
 
 
-def test_everything_else_takes_no_time_and_the_machine_is_at_work() -> None:
+def test_everything_else_takes_no_time_and_the_machine_is_at_work():
     shop = Shop(a=1.0)
     shop.workers["a"].give(do.Score())
     assert shop.done["a"] == [(0.0, ev.ScoringDone(samples=3, fid=1.0, ms=2.0))]
@@ -132,9 +132,7 @@ PAUSES = st.lists(st.tuples(st.integers(1, 5), st.integers(1, 5)), max_size=5)
 
 
 @given(st.integers(1, 20), PAUSES)
-def test_pauses_shift_the_end_by_their_length(
-    iterations: int, pauses: list[tuple[int, int]]
-) -> None:
+def test_pauses_shift_the_end_by_their_length(iterations, pauses):
     shop = Shop(a=1.0)
     end_s, now = float(iterations), 0.0
     for gap_s, length_s in pauses:
@@ -149,7 +147,7 @@ def test_pauses_shift_the_end_by_their_length(
     assert shop.ends() == [(end_s, iterations)]
 
 
-def test_a_node_that_begins_while_it_stands_still_begins_when_it_goes_on() -> None:
+def test_a_node_that_begins_while_it_stands_still_begins_when_it_goes_on():
     shop = Shop(a=1.0)
     shop.at(1.0, "hold")
     shop.timeline.at(3.0, lambda: shop.train(2))
@@ -158,7 +156,7 @@ def test_a_node_that_begins_while_it_stands_still_begins_when_it_goes_on() -> No
     assert shop.ends() == [(12.0, 2)]
 
 
-def test_holding_twice_is_holding_once() -> None:
+def test_holding_twice_is_holding_once():
     shop = Shop(a=1.0)
     shop.train(2)
     for at_s, what in ((1.0, "hold"), (2.0, "hold"), (3.0, "go_on"), (3.5, "go_on")):
@@ -171,7 +169,7 @@ def test_holding_twice_is_holding_once() -> None:
 
 
 @pytest.mark.parametrize(("at_s", "made"), [(0.0, 0), (0.9, 0), (1.0, 1), (2.7, 2), (4.0, 4)])
-def test_a_stop_cuts_short_to_what_time_has_allowed(at_s: float, made: int) -> None:
+def test_a_stop_cuts_short_to_what_time_has_allowed(at_s, made):
     shop = Shop(a=1.0)
     shop.at(at_s, "stop_training")
     shop.train(4)
@@ -182,7 +180,7 @@ def test_a_stop_cuts_short_to_what_time_has_allowed(at_s: float, made: int) -> N
     assert (event.loss_g, event.train_s) == (made or None, at_s)
 
 
-def test_a_stop_counts_in_iterations_not_in_what_floats_make_of_them() -> None:
+def test_a_stop_counts_in_iterations_not_in_what_floats_make_of_them():
     shop = Shop(a=0.1)
     shop.train(10)
     shop.at(0.1 * 3, "stop_training")
@@ -190,14 +188,14 @@ def test_a_stop_counts_in_iterations_not_in_what_floats_make_of_them() -> None:
     assert shop.ends()[0][1] == 3
 
 
-def test_a_stop_without_training_is_no_fault() -> None:
+def test_a_stop_without_training_is_no_fault():
     shop = Shop(a=1.0)
     shop.at(0.0, "stop_training")
     shop.play()
     assert shop.ends() == []
 
 
-def test_a_node_that_will_be_stopped_is_computed_then_as_far_as_it_came() -> None:
+def test_a_node_that_will_be_stopped_is_computed_then_as_far_as_it_came():
     shop = Shop(until_s=5.0, a=1.0, b=2.0, c=1.25)
     shop.train(4)
     for node in "bc":
@@ -208,7 +206,7 @@ def test_a_node_that_will_be_stopped_is_computed_then_as_far_as_it_came() -> Non
     assert shop.works["b"].iterations == 2
 
 
-def test_all_that_are_stopped_as_planned_are_computed_together() -> None:
+def test_all_that_are_stopped_as_planned_are_computed_together():
     shop = Shop(until_s=5.0, a=1.0, b=2.0, c=0.5)
     shop.train(20)
     for node in "abc":
@@ -223,9 +221,7 @@ MANY_PAUSES = st.lists(st.tuples(st.integers(0, 20), st.integers(1, 9)), max_siz
 
 @pytest.mark.slow
 @given(MANY_PAUSES, st.integers(1, 30), st.integers(1, 30), st.integers(1, 30))
-def test_a_planned_stop_is_exact_whatever_holds_a_node_up(
-    pauses: list[tuple[int, int]], iterations: int, until_s: int, others: int
-) -> None:
+def test_a_planned_stop_is_exact_whatever_holds_a_node_up(pauses, iterations, until_s, others):
     """Others, whose trainings are due before, change nothing."""
     spans, now = [], 0
     for gap_s, length_s in pauses:
@@ -246,7 +242,7 @@ def test_a_planned_stop_is_exact_whatever_holds_a_node_up(
     assert shop.works["a"].iterations == min(iterations, until_s - stood_s)
 
 
-def test_what_is_computed_already_counts() -> None:
+def test_what_is_computed_already_counts():
     """No iteration can be taken back where the stop was not planned."""
     shop = Shop(a=1.0, b=2.0)
     shop.train(4)
@@ -256,7 +252,7 @@ def test_what_is_computed_already_counts() -> None:
     assert shop.works["b"].iterations == 4
 
 
-def test_time_that_it_stood_still_is_no_time_to_train() -> None:
+def test_time_that_it_stood_still_is_no_time_to_train():
     shop = Shop(a=1.0)
     shop.train(9)
     shop.at(1.0, "hold")
@@ -267,7 +263,7 @@ def test_time_that_it_stood_still_is_no_time_to_train() -> None:
     assert shop.ends() == [(8.0, 3)]
 
 
-def test_a_node_that_is_stopped_in_the_instant_in_which_it_goes_on_ends_once() -> None:
+def test_a_node_that_is_stopped_in_the_instant_in_which_it_goes_on_ends_once():
     shop = Shop(a=1.0)
     shop.train(9)
     shop.at(2.0, "hold")
@@ -277,7 +273,7 @@ def test_a_node_that_is_stopped_in_the_instant_in_which_it_goes_on_ends_once() -
     assert shop.ends() == [(5.0, 2)]
 
 
-def test_a_node_that_has_made_nothing_is_not_computed_with_the_others() -> None:
+def test_a_node_that_has_made_nothing_is_not_computed_with_the_others():
     """As at the end of `duration_s`, when all are stopped and some had only just begun."""
     shop = Shop(a=1.0, b=1.0)
     shop.train(2, "a")
@@ -289,7 +285,7 @@ def test_a_node_that_has_made_nothing_is_not_computed_with_the_others() -> None:
     assert (shop.ends("a"), shop.ends("b")) == ([(1.5, 1)], [(1.5, 0)])
 
 
-def test_a_node_that_vanishes_leaves_nothing() -> None:
+def test_a_node_that_vanishes_leaves_nothing():
     shop = Shop(a=1.0, b=1.0)
     shop.train(3)
     shop.timeline.at(2.0, lambda: shop.workers["a"].vanish())
@@ -343,7 +339,7 @@ def trained(experiment: Experiment, *, batched: bool) -> tuple[dict[Net, torch.T
 
 @pytest.mark.slow
 @pytest.mark.parametrize("moments", ["stay", "reset", "travel"])
-def test_batches_change_nothing_however_speeds_differ(moments: Any) -> None:
+def test_batches_change_nothing_however_speeds_differ(moments):
     experiment = small(algorithm="gossip", exchange=ExchangeConfig(moments=moments))
     (batched, calls), (single, all_) = (trained(experiment, batched=flag) for flag in (True, False))
     assert calls == all_ < ROUNDS * len(SPEEDS)
@@ -353,7 +349,7 @@ def test_batches_change_nothing_however_speeds_differ(moments: Any) -> None:
         assert distances_N.max() < 1e-6
 
 
-def test_what_is_no_row_of_the_cohort_trains_itself() -> None:
+def test_what_is_no_row_of_the_cohort_trains_itself():
     experiment = small()
     cohort = experiment.cohort(list(experiment.nodes))
     row = CohortWork(experiment, seat_of("0", Path("none")), Row(cohort, 0))

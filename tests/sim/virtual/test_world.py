@@ -1,7 +1,5 @@
 """The world: lives, sleep, outages, and that it is the same twice."""
 
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -15,7 +13,6 @@ from tests.sim.virtual.worlds import Played, outage
 
 pytestmark = pytest.mark.slow
 
-Play = Callable[..., Played]
 NODES = "0123"
 NEVER_SAVES = DaemonConfig(checkpoint_every=0)
 RUN_S = 20.0
@@ -31,7 +28,7 @@ ROUGH = {
 
 
 @pytest.fixture
-def prepared(tmp_path: Path) -> Play:
+def prepared(tmp_path):
     """A world that has not begun."""
     made: list[Played] = []
 
@@ -43,7 +40,7 @@ def prepared(tmp_path: Path) -> Play:
 
 
 @pytest.fixture
-def played(prepared: Play) -> Play:
+def played(prepared):
     """A world, played to its end."""
 
     def play(*planned: Any, **settings: Any) -> Played:
@@ -54,7 +51,7 @@ def played(prepared: Play) -> Play:
     return play
 
 
-def test_all_make_their_iterations_and_end_in_good_order(played: Play) -> None:
+def test_all_make_their_iterations_and_end_in_good_order(played):
     one = played()
     assert one.world.is_over
     assert one.world.living == []
@@ -69,7 +66,7 @@ def test_all_make_their_iterations_and_end_in_good_order(played: Play) -> None:
     assert one.world.network.messages_lost == 0
 
 
-def test_every_node_goes_at_its_own_pace(played: Play) -> None:
+def test_every_node_goes_at_its_own_pace(played):
     one = played(iteration_s={"2": 0.05, "3": 1.0})
     times = {node: one.told(node, "round_finished")[-1][0] for node in NODES}
     assert times == pytest.approx({"0": 20.0, "1": 20.0, "2": 10.0, "3": 200.0})
@@ -91,7 +88,7 @@ EVENTFUL = (
 )
 
 
-def test_the_same_seed_is_the_same_world(played: Play) -> None:
+def test_the_same_seed_is_the_same_world(played):
     """Moment by moment and record by record, with everything that can happen."""
     first, second = (played(*EVENTFUL, virtual=ROUGH) for _ in range(2))
     assert len(first.moments) > 300
@@ -105,7 +102,7 @@ def test_the_same_seed_is_the_same_world(played: Play) -> None:
 # -- lives -----------------------------------------------------------------------------------------
 
 
-def test_a_node_that_crashes_comes_back_as_another_incarnation(played: Play) -> None:
+def test_a_node_that_crashes_comes_back_as_another_incarnation(played):
     """From its checkpoint: it makes no iteration of a finished round twice."""
     one = played(outage("crash", "1", 5.05, 8.0))
     starts = [(m.now, m.incarnation) for m in one.of("1", ev.Started)]
@@ -126,7 +123,7 @@ def test_a_node_that_crashes_comes_back_as_another_incarnation(played: Play) -> 
     assert one.injected == [(5.05, "crash", "begins"), (8.0, "crash", "ends")]
 
 
-def test_a_node_that_has_saved_nothing_begins_where_it_began(played: Play) -> None:
+def test_a_node_that_has_saved_nothing_begins_where_it_began(played):
     one = played(outage("crash", "1", 5.05, 8.0), algorithm="standalone", daemon=NEVER_SAVES)
     assert one.told("1", "node_stopped")[-1][0] == pytest.approx(8.0 + RUN_S)
     whole = played(algorithm="standalone", daemon=NEVER_SAVES)
@@ -134,20 +131,20 @@ def test_a_node_that_has_saved_nothing_begins_where_it_began(played: Play) -> No
         torch.testing.assert_close(one.cohort.vectors[net][1], rows[1])
 
 
-def test_a_node_that_crashes_for_good_is_waited_for_by_no_node(played: Play) -> None:
+def test_a_node_that_crashes_for_good_is_waited_for_by_no_node(played):
     one = played(outage("crash", "13", 5.0))
     assert one.world.is_over
     assert one.reasons() == {"0": "finished", "1": None, "2": "finished", "3": None}
     assert {m.event.peer for m in one.of("0", ev.LinkDown)} >= {"1", "3"}  # type: ignore[attr-defined]
 
 
-def test_a_crash_of_who_has_ended_is_none(played: Play) -> None:
+def test_a_crash_of_who_has_ended_is_none(played):
     one = played(outage("crash", "1", 12.0, 13.0), iteration_s={"1": 0.01})
     assert one.reasons() == dict.fromkeys(NODES, "finished")
     assert one.world.members["1"].incarnation == 1
 
 
-def test_a_node_that_comes_late_starts_then(played: Play) -> None:
+def test_a_node_that_comes_late_starts_then(played):
     one = played(outage("late", "2", 0.0, 6.0))
     assert one.of("2")[0] == one.of("2", ev.Started)[0]
     assert one.of("2")[0].now == 6.0
@@ -161,9 +158,7 @@ def test_a_node_that_comes_late_starts_then(played: Play) -> None:
 
 
 @pytest.mark.parametrize("kind", ["freeze", "absence"])
-def test_a_node_that_is_suspended_hears_everything_once_it_is_awake(
-    played: Play, kind: Any
-) -> None:
+def test_a_node_that_is_suspended_hears_everything_once_it_is_awake(played, kind):
     """In the order in which it happened; a training ends that much later."""
     latency = {"latency_s": "0.01"}
     one = played(outage(kind, "2", 5.05, 9.05), virtual=latency)
@@ -180,7 +175,7 @@ def test_a_node_that_is_suspended_hears_everything_once_it_is_awake(
     assert one.reasons() == dict.fromkeys(NODES, "finished")
 
 
-def test_a_node_that_is_suspended_for_too_long_is_given_up_and_found_again(played: Play) -> None:
+def test_a_node_that_is_suspended_for_too_long_is_given_up_and_found_again(played):
     end_s = 3.0 + SILENCE_S + 10.0
     one = played(outage("freeze", "2", 3.0, end_s), iterations=500)
     for node in "013":
@@ -192,19 +187,19 @@ def test_a_node_that_is_suspended_for_too_long_is_given_up_and_found_again(playe
     assert one.reasons() == dict.fromkeys(NODES, "finished")
 
 
-def test_a_node_that_sleeps_twice_at_once_wakes_up_after_both(played: Play) -> None:
+def test_a_node_that_sleeps_twice_at_once_wakes_up_after_both(played):
     one = played(outage("freeze", "2", 3.0, 8.0), outage("absence", "2", 5.0, 12.0))
     assert [m for m in one.of("2") if 3.0 < m.now < 12.0] == []
     assert one.told("2", "node_stopped")[-1][0] == pytest.approx(RUN_S + 9.0)
 
 
-def test_a_node_that_crashes_in_its_sleep_is_suspended_still_when_it_starts(played: Play) -> None:
+def test_a_node_that_crashes_in_its_sleep_is_suspended_still_when_it_starts(played):
     one = played(outage("freeze", "2", 3.0, 9.0), outage("crash", "2", 5.0, 7.0))
     assert [(m.now, m.incarnation) for m in one.of("2", ev.Started)] == [(0.0, 1), (9.0, 2)]
     assert one.reasons() == dict.fromkeys(NODES, "finished")
 
 
-def test_a_pause_keeps_from_training_alone(played: Play) -> None:
+def test_a_pause_keeps_from_training_alone(played):
     one = played(outage("pause", "2", 5.05, 9.05), virtual={"latency_s": "0.01"})
     there = [m.event for m in one.of("2") if 5.05 <= m.now < 9.05]
     assert any(isinstance(event, ev.Received) for event in there)
@@ -213,7 +208,7 @@ def test_a_pause_keeps_from_training_alone(played: Play) -> None:
     assert one.told("2", "node_stopped")[-1][0] >= RUN_S + 4.0
 
 
-def test_wishes_are_granted_in_virtual_time(prepared: Play) -> None:
+def test_wishes_are_granted_in_virtual_time(prepared):
     """A pause that the user asks for: the round stops where it is, 5 iterations in, and goes on."""
     one = prepared(virtual={"latency_s": "0.01"})
     at = one.world.timeline.at
@@ -230,7 +225,7 @@ def test_wishes_are_granted_in_virtual_time(prepared: Play) -> None:
     assert one.told("2", "node_stopped")[-1][0] >= RUN_S + 3.9
 
 
-def test_sides_of_a_partition_hear_nothing_of_each_other(played: Play) -> None:
+def test_sides_of_a_partition_hear_nothing_of_each_other(played):
     one = played(outage("partition", "01", 5.05, 9.05), virtual={"latency_s": "0.01"})
     heard = {(m.node, by) for m in one.moments if 5.05 <= m.now < 9.05 if (by := sender(m))}
     assert heard
@@ -246,7 +241,7 @@ def sender(moment: MachineStep) -> str:
     return event.route.decode().split(">")[0] if isinstance(event, ev.Received) else ""
 
 
-def test_a_full_disk_is_for_its_node_and_its_time(played: Play) -> None:
+def test_a_full_disk_is_for_its_node_and_its_time(played):
     one = played(outage("full_disk", "2", 5.05, 9.05))
     failed = [at_s for at_s, _ in one.told("2", "checkpoint_failed")]
     assert failed == pytest.approx([6.0, 7.0, 8.0, 9.0])
@@ -258,7 +253,7 @@ def test_a_full_disk_is_for_its_node_and_its_time(played: Play) -> None:
 
 
 @pytest.mark.always
-def test_a_stop_reaches_all_and_no_node_comes_any_more(prepared: Play) -> None:
+def test_a_stop_reaches_all_and_no_node_comes_any_more(prepared):
     one = prepared(
         outage("late", "0", 0.0, 15.0),
         outage("crash", "1", 5.0, 15.0),
@@ -281,7 +276,7 @@ def test_a_stop_reaches_all_and_no_node_comes_any_more(prepared: Play) -> None:
 
 @pytest.mark.parametrize("kind", ["absence", "freeze"])
 @pytest.mark.parametrize("stops", [True, False])
-def test_no_node_waits_for_one_that_sleeps_for_ever(prepared: Play, kind: Any, stops: bool) -> None:
+def test_no_node_waits_for_one_that_sleeps_for_ever(prepared, kind, stops):
     """Whether it runs, has crashed or has not come yet, and whatever comes then."""
     one = prepared(
         outage(kind, "0", 5.0),
@@ -302,7 +297,7 @@ def test_no_node_waits_for_one_that_sleeps_for_ever(prepared: Play, kind: Any, s
     assert one.reasons() == {**dict.fromkeys("012"), "3": "stopped" if stops else "finished"}
 
 
-def test_an_unsaved_vector_is_empty_and_a_saved_one_is_the_network(prepared: Play) -> None:
+def test_an_unsaved_vector_is_empty_and_a_saved_one_is_the_network(prepared):
     one = prepared()
     assert one.world.members["0"].vectors(one.design) == {}
     one.world.run(until_s=1.0)
@@ -327,8 +322,8 @@ def test_an_unsaved_vector_is_empty_and_a_saved_one_is_the_network(prepared: Pla
     ],
 )
 def test_an_outage_has_the_effect_of_its_kind_on_its_node_until_it_ends(
-    prepared: Play, kind, is_up, is_suspended, is_paused
-) -> None:
+    prepared, kind, is_up, is_suspended, is_paused
+):
     world = prepared(outage(kind, "1", 0.01, 0.03), nodes=2, overlay="complete").world
 
     def state(node: str) -> tuple[bool, bool, bool]:
@@ -342,7 +337,7 @@ def test_an_outage_has_the_effect_of_its_kind_on_its_node_until_it_ends(
 
 
 @pytest.mark.always
-def test_a_node_hears_of_events_only_after_the_last_of_two_suspensions(prepared: Play) -> None:
+def test_a_node_hears_of_events_only_after_the_last_of_two_suspensions(prepared):
     outages = outage("freeze", "1", 0.01, 0.03), outage("absence", "1", 0.02, 0.05)
     played = prepared(*outages, nodes=2, overlay="complete")
     played.world.run(0.015)
@@ -357,8 +352,8 @@ def test_a_node_hears_of_events_only_after_the_last_of_two_suspensions(prepared:
     [("full_disk", "disk", "fill", "free", "1"), ("partition", "network", "part", "heal", {"1"})],
 )
 def test_disks_and_the_network_fail_and_recover_on_time(
-    prepared: Play, monkeypatch, kind, part, begin, end, subject
-) -> None:
+    prepared, monkeypatch, kind, part, begin, end, subject
+):
     world, calls = prepared(outage(kind, "1", 0.01, 0.03), nodes=2, overlay="complete").world, []
     for name in (begin, end):
         monkeypatch.setattr(

@@ -12,7 +12,7 @@ from tools.benches.counts import Iteration, Products, iteration, products, state
 from tools.benches.plain import PlainNode
 
 
-def test_products_of_layers_by_hand() -> None:
+def test_products_of_layers_by_hand():
     """3 → 50, then 2 x 5 x 5 → 4 x 10 x 10 by 4x4, then → 3 x 5 x 5 by 3x3, then 75 → 6."""
     network = Network(
         (
@@ -31,7 +31,7 @@ def test_products_of_layers_by_hand() -> None:
     )
 
 
-def test_an_iteration_of_the_digits_by_hand() -> None:
+def test_an_iteration_of_the_digits_by_hand():
     g = (32 * 128, 128 * 128, 128 * 64)
     d = (64 * 128, 128 * 128, 128)
     batch = 16
@@ -47,7 +47,7 @@ def test_an_iteration_of_the_digits_by_hand() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["mlp-digits", "mlp-mnist", "cnn-mnist-ch4"])
-def test_plain_training_computes_what_is_counted(name: str) -> None:
+def test_plain_training_computes_what_is_counted(name):
     pair = model(name)
     node = PlainNode(pair, torch.zeros(4, *pair.image_shape), batch=3)
     with FlopCounterMode(display=False) as counter:
@@ -55,11 +55,11 @@ def test_plain_training_computes_what_is_counted(name: str) -> None:
     assert iteration(pair, 3).flops == counter.get_total_flops()
 
 
-def test_work_grows_with_the_batch_and_traffic_does_not() -> None:
+def test_work_grows_with_the_batch_and_traffic_does_not():
     pair = model("mlp-digits")
     small, large = iteration(pair, 4), iteration(pair, 12)
     assert (large.flops, large.bytes) == (3 * small.flops, small.bytes)
 
 
-def test_the_state_is_four_floats_for_each_value() -> None:
+def test_the_state_is_four_floats_for_each_value():
     assert state_bytes(model("mlp-digits")) == 16 * (28_992 + 24_961)

@@ -29,7 +29,7 @@ def same_network(network: Network) -> tuple[torch.nn.Sequential, list[Tensor]]:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["mlp-digits", "mlp-mnist", "cnn-mnist-ch4"])
 @pytest.mark.parametrize("net", ["G", "D"])
-def test_modules_are_the_same_functions(name: str, net: str) -> None:
+def test_modules_are_the_same_functions(name, net):
     pair = model(name)
     network = pair.generator if net == "G" else pair.discriminator
     shape = (pair.latent,) if net == "G" else pair.image_shape
@@ -40,12 +40,12 @@ def test_modules_are_the_same_functions(name: str, net: str) -> None:
     assert sum(p.numel() for p in plain.parameters()) == network.parameters
 
 
-def test_a_layer_without_counterpart_is_refused() -> None:
+def test_a_layer_without_counterpart_is_refused():
     with pytest.raises(NotImplementedError, match="MinibatchDiscrimination"):
         module(Network((MinibatchDiscrimination(4, 2, 2),)))
 
 
-def test_each_step_moves_its_own_network_only() -> None:
+def test_each_step_moves_its_own_network_only():
     pair = model("mlp-digits")
     node = PlainNode(pair, torch.zeros(16, *pair.image_shape), batch=4)
 
@@ -64,7 +64,7 @@ def test_each_step_moves_its_own_network_only() -> None:
     assert torch.equal(after_d[1], after_g[1])
 
 
-def test_nodes_train_a_round_each_in_turn_after_one_iteration_each() -> None:
+def test_nodes_train_a_round_each_in_turn_after_one_iteration_each():
     pair = model("mlp-digits")
     nodes = [PlainNode(pair, torch.zeros(4, *pair.image_shape), batch=2) for _ in range(2)]
     assert list(itertools.islice(train_plain(nodes, 3), 5)) == [1, 2, 5, 8, 11]

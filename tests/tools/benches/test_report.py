@@ -1,7 +1,5 @@
 """Results of the benchmark: kept, and printed."""
 
-from pathlib import Path
-
 import msgspec
 import pytest
 
@@ -45,7 +43,7 @@ def report(**outcomes: Outcome) -> Report:
 FULL = report(start_up=Outcome(rows=[BAD]), w1=Outcome(rows=[GOOD]))
 
 
-def test_cells_have_three_digits_and_shares() -> None:
+def test_cells_have_three_digits_and_shares():
     assert dict(zip(HEADER, cells(GOOD), strict=True)) == {
         "workload": "W1: digits",
         "plain/s": "202",
@@ -62,13 +60,13 @@ def test_cells_have_three_digits_and_shares() -> None:
     }
 
 
-def test_what_failed_has_a_line_and_a_reason() -> None:
+def test_what_failed_has_a_line_and_a_reason():
     line = dict(zip(HEADER, cells(BAD), strict=True))
     assert (line["value"], line["met"], line["range"], line["ours/s"]) == ("failed", "no", "", "")
     assert table(FULL).splitlines()[-1] == "failed: start-up: no disk"
 
 
-def test_what_others_disturbed_is_said() -> None:
+def test_what_others_disturbed_is_said():
     quiet = Outcome(rows=[GOOD], others_cores=0.04)
     busy = Outcome(rows=[GOOD], others_cores=0.84)
     assert bench_report.notes(report(w1=quiet)) == []
@@ -76,7 +74,7 @@ def test_what_others_disturbed_is_said() -> None:
     assert note == "disturbed (cores that other programs used): w2 (0.8)"
 
 
-def test_the_table_is_aligned_in_the_order_of_the_workloads() -> None:
+def test_the_table_is_aligned_in_the_order_of_the_workloads():
     lines = table(FULL).splitlines()
     head = next(i for i, line in enumerate(lines) if line.startswith("workload"))
     column = lines[head].index("value")
@@ -88,14 +86,14 @@ def test_the_table_is_aligned_in_the_order_of_the_workloads() -> None:
     assert "Ceilings with 2 threads: product 180 GFLOP/s, copy 31.3 GB/s (read + write)." in lines
 
 
-def test_everything_has_to_be_met() -> None:
+def test_everything_has_to_be_met():
     assert report(w1=Outcome(rows=[GOOD])).is_met
     assert not FULL.is_met
     low = msgspec.structs.replace(GOOD, value=7.9)
     assert not report(w1=Outcome(rows=[GOOD, low])).is_met
 
 
-def test_results_are_the_same_after_a_file(tmp_path: Path) -> None:
+def test_results_are_the_same_after_a_file(tmp_path):
     path = tmp_path / "results.json"
     save(FULL, path)
     assert load(path) == FULL
@@ -106,7 +104,7 @@ def test_results_are_the_same_after_a_file(tmp_path: Path) -> None:
         load(tmp_path / "none.json")
 
 
-def test_the_machine_is_read_from_its_files(tmp_path: Path) -> None:
+def test_the_machine_is_read_from_its_files(tmp_path):
     cpuinfo = tmp_path / "cpuinfo"
     cpuinfo.write_text("processor\t: 0\nmodel name\t: Fast One\nflags\t: x\n")
     assert bench_report._cpu_name(cpuinfo) == "Fast One"
@@ -121,7 +119,7 @@ def test_the_machine_is_read_from_its_files(tmp_path: Path) -> None:
     assert bench_report._caches(tmp_path) == ["L1 32K", "L2 1024K"]
 
 
-def test_this_machine_has_cores_and_no_name() -> None:
+def test_this_machine_has_cores_and_no_name():
     machine = bench_report.this_machine()
     assert machine.cores >= 1
     assert set(msgspec.structs.asdict(machine)) == {

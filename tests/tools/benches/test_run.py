@@ -31,7 +31,7 @@ from tools.benches.run import (
 )
 
 
-def test_the_environment_is_changed_and_unset(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_environment_is_changed_and_unset(monkeypatch):
     monkeypatch.setenv("OMP_WAIT_POLICY", "ACTIVE")
     monkeypatch.setenv("HOME", "/somewhere")
     spinning = environment(Job(side="plain", spins=True).environment)
@@ -41,7 +41,7 @@ def test_the_environment_is_changed_and_unset(monkeypatch: pytest.MonkeyPatch) -
     assert sleeping["HOME"] == "/somewhere"
 
 
-def test_samples_become_rates_and_the_most_memory() -> None:
+def test_samples_become_rates_and_the_most_memory():
     measured = Measured()
     for iterations, peak in ((10, 7), (40, 9), (20, 9)):
         measured.add(Sample(node_iterations=iterations, busy_s=2.0, peak_bytes=peak))
@@ -49,13 +49,13 @@ def test_samples_become_rates_and_the_most_memory() -> None:
     assert measured.costs_ms == [200, 50, 100]
 
 
-def test_a_failure_is_kept() -> None:
+def test_a_failure_is_kept():
     measured = Measured()
     measured.add(Failure("no room"))
     assert measured.error == "no room"
 
 
-def test_only_plain_settings_of_the_same_work_are_left_out() -> None:
+def test_only_plain_settings_of_the_same_work_are_left_out():
     one = Job(side="plain", threads=1)
     jobs = {
         "plain, 1": one,
@@ -92,9 +92,7 @@ class FakeWorker:
         return next(self._left)
 
 
-def test_sides_take_turns_and_a_failing_one_does_not_stop_the_others(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_sides_take_turns_and_a_failing_one_does_not_stop_the_others(monkeypatch):
     def good(iterations: int) -> Sample:
         return Sample(node_iterations=iterations, busy_s=1.0, peak_bytes=1)
 
@@ -114,21 +112,21 @@ def test_sides_take_turns_and_a_failing_one_does_not_stop_the_others(
 
 
 @pytest.mark.slow
-def test_a_real_process_answers_twice() -> None:
+def test_a_real_process_answers_twice():
     job = Job(side="plain", nodes=2, batch=2, exchange_every=1, threads=1)
     measured = measure({"plain": job}, repeats=2, seconds=0.0)["plain"]
     assert (len(measured.per_s), measured.error) == (2, "")
     assert measured.peak_bytes > 2**20
 
 
-def test_a_process_that_does_not_answer_in_time_is_ended() -> None:
+def test_a_process_that_does_not_answer_in_time_is_ended():
     with Worker(Job(side="node"), seconds=0.0, patience_s=0.0) as worker:
         answer = worker.sample()
     assert isinstance(answer, Failure)
     assert "no answer in 0 s" in answer.why
 
 
-def test_a_process_that_breaks_leaves_its_last_words(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_process_that_breaks_leaves_its_last_words(monkeypatch):
     monkeypatch.setattr(bench_run, "WORKER", "tools.no_such_worker")
     with Worker(Job(side="node"), seconds=0.0) as worker:
         answer = worker.sample()
@@ -137,7 +135,7 @@ def test_a_process_that_breaks_leaves_its_last_words(monkeypatch: pytest.MonkeyP
     assert "no_such_worker" in answer.why
 
 
-def test_the_best_ceilings_are_the_best_of_each_kind() -> None:
+def test_the_best_ceilings_are_the_best_of_each_kind():
     first = {0: Ceilings(threads=2, gflops=10, gbytes_per_s=5)}
     second = {0: Ceilings(threads=2, gflops=8, gbytes_per_s=7)}
     best = {0: Ceilings(threads=2, gflops=10, gbytes_per_s=7)}
@@ -146,12 +144,12 @@ def test_the_best_ceilings_are_the_best_of_each_kind() -> None:
     assert best_ceilings({}, {}) == {}
 
 
-def test_ceilings_that_cannot_be_measured_are_none(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ceilings_that_cannot_be_measured_are_none(monkeypatch):
     monkeypatch.setattr(bench_run, "WORKER", "tools.no_such_worker")
     assert measure_ceilings(0.0) == {}
 
 
-def test_the_first_round_is_found_in_the_log(tmp_path: Path) -> None:
+def test_the_first_round_is_found_in_the_log(tmp_path):
     log = tmp_path / "events.jsonl"
     records = [
         {"kind": "node_started", "wall": "2026-01-01T00:00:01Z"},
@@ -165,7 +163,7 @@ def test_the_first_round_is_found_in_the_log(tmp_path: Path) -> None:
         first_round_s(log)
 
 
-def test_runs_take_turns_and_one_that_fails_is_not_run_again(tmp_path: Path) -> None:
+def test_runs_take_turns_and_one_that_fails_is_not_run_again(tmp_path):
     order: list[str] = []
 
     def good(folder: Path) -> float:
@@ -185,13 +183,13 @@ def test_runs_take_turns_and_one_that_fails_is_not_run_again(tmp_path: Path) -> 
 
 
 @pytest.mark.slow
-def test_a_run_as_users_type_it_gives_its_speed_and_its_start(tmp_path: Path) -> None:
+def test_a_run_as_users_type_it_gives_its_speed_and_its_start(tmp_path):
     started_s = Simulation(iterations=1, exchange_every=1, nodes=2).run(tmp_path / "run", threads=1)
     assert started_s > 0
     assert speed_of(tmp_path / "run") > 0
 
 
-def test_ranks_are_started_by_torchrun_and_share_the_threads() -> None:
+def test_ranks_are_started_by_torchrun_and_share_the_threads():
     several = Simulation(iterations=1, ranks=2)
     assert several.launcher()[-1] == "2"
     assert several.environment(threads=4)["OMP_NUM_THREADS"] == "2"
@@ -202,14 +200,12 @@ def test_ranks_are_started_by_torchrun_and_share_the_threads() -> None:
 STAT = "cpu  100 20 30 4000 500 6 7 80 0 0\ncpu0 1 2 3 4 5 6 7 8 0 0\n"
 
 
-def test_busy_is_all_but_idle_and_waiting_for_disks() -> None:
+def test_busy_is_all_but_idle_and_waiting_for_disks():
     ticks = 100 + 20 + 30 + 6 + 7 + 80
     assert busy_seconds(STAT) == ticks / os.sysconf("SC_CLK_TCK")
 
 
-def test_bystanders_are_what_is_busy_without_us(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_bystanders_are_what_is_busy_without_us(tmp_path, monkeypatch):
     stat, ticks = tmp_path / "stat", os.sysconf("SC_CLK_TCK")
     clock, own = iter([100.0, 110.0]), iter([1.0, 1.0, 2.0, 3.0])
     usages = (SimpleNamespace(ru_utime=seconds, ru_stime=0) for seconds in own)
@@ -221,5 +217,5 @@ def test_bystanders_are_what_is_busy_without_us(
     assert bystanders.cores() == pytest.approx((18 - 3) / 10)
 
 
-def test_without_the_kernels_count_nobody_is_seen(tmp_path: Path) -> None:
+def test_without_the_kernels_count_nobody_is_seen(tmp_path):
     assert Bystanders(tmp_path / "none").cores() == 0

@@ -33,7 +33,7 @@ def report(*rows: Row) -> Report:
 FULL = report(GOOD, BAD)
 
 
-def test_the_command_can_be_run() -> None:
+def test_the_command_can_be_run():
     assert os.access(ROOT / "tools" / "bench", os.X_OK)
 
 
@@ -42,7 +42,7 @@ class Calls(list[tuple[list[str], int, float, Report | None]]):
 
 
 @pytest.fixture
-def calls(monkeypatch: pytest.MonkeyPatch) -> Calls:
+def calls(monkeypatch):
     found = Calls()
 
     def run(
@@ -57,7 +57,7 @@ def calls(monkeypatch: pytest.MonkeyPatch) -> Calls:
     return found
 
 
-def test_options_reach_the_measurement(calls: Calls, tmp_path: Path) -> None:
+def test_options_reach_the_measurement(calls, tmp_path):
     path = tmp_path / "results.json"
     arguments = ["--only", "w2,start-up", "--repeats", "3", "--seconds", "0.5", "--json", str(path)]
     done = CliRunner().invoke(bench.app, arguments)
@@ -66,12 +66,12 @@ def test_options_reach_the_measurement(calls: Calls, tmp_path: Path) -> None:
     assert load(path).rows == [GOOD]
 
 
-def test_quick_measures_everything_shortly(calls: Calls) -> None:
+def test_quick_measures_everything_shortly(calls):
     CliRunner().invoke(bench.app, ["--quick"])
     assert calls[0] == (list(WORKLOADS), *bench.QUICK, None)
 
 
-def test_known_results_are_printed_without_measuring(calls: Calls, tmp_path: Path) -> None:
+def test_known_results_are_printed_without_measuring(calls, tmp_path):
     path = tmp_path / "results.json"
     save(FULL, path)
     done = CliRunner().invoke(bench.app, ["--from", str(path)])
@@ -79,7 +79,7 @@ def test_known_results_are_printed_without_measuring(calls: Calls, tmp_path: Pat
     assert "failed: start-up: no disk" in done.stdout
 
 
-def test_known_results_are_completed(calls: Calls, tmp_path: Path) -> None:
+def test_known_results_are_completed(calls, tmp_path):
     path = tmp_path / "results.json"
     save(FULL, path)
     CliRunner().invoke(bench.app, ["--from", str(path), "--only", "w1"])
@@ -91,7 +91,7 @@ def ceilings(gflops: float) -> dict[int, Ceilings]:
     return {n: Ceilings(threads=n or 2, gflops=gflops, gbytes_per_s=10.0) for n in (0, 1)}
 
 
-def test_what_is_measured_replaces_what_was_known(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_is_measured_replaces_what_was_known(monkeypatch):
     found = iter([ceilings(90.0), {}, ceilings(100.0)])
     monkeypatch.setattr(bench, "measure_ceilings", lambda seconds: next(found))
     measured = {name: Measured(per_s=[2.0, 1.0, 3.0]) for name in ("ours", "plain, 1 thread")}
@@ -114,13 +114,13 @@ def _results(workload: Workload, good: dict[str, Measured]) -> dict[str, Measure
     )
 
 
-def test_without_ceilings_nothing_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_ceilings_nothing_is_measured(monkeypatch):
     monkeypatch.setattr(bench, "measure_ceilings", lambda seconds: {})
     with pytest.raises(bench.BenchError, match="expected the ceilings"):
         list(bench.run([WORKLOADS["w1"]], 1, 1.0, None))
 
 
-def test_runs_and_jobs_of_a_workload_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_runs_and_jobs_of_a_workload_are_measured(monkeypatch):
     jobs = {"ours": Measured(per_s=[1.0])}
     monkeypatch.setattr(bench, "measure", lambda *_: dict(jobs))
     monkeypatch.setattr(bench, "measure_runs", lambda *_: {"two ranks": ([2.0], "late")})

@@ -4,7 +4,6 @@ import itertools
 import multiprocessing
 import resource
 import warnings
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -15,7 +14,7 @@ from tools.benches.jobs import Ceilings, Failure, Job, Sample
 from tools.benches.worker import Enough, Meter, prepared
 
 
-def test_samples_last_as_long_as_asked_and_leave_nothing_out() -> None:
+def test_samples_last_as_long_as_asked_and_leave_nothing_out():
     answers: list[Sample] = []
     wanted = iter([True, True, False])
     meter = Meter(1.0, answers.append, lambda: next(wanted))
@@ -31,7 +30,7 @@ def test_samples_last_as_long_as_asked_and_leave_nothing_out() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("side", ["plain", "node", "simulator"])
-def test_every_side_tells_its_node_iterations(side: str) -> None:
+def test_every_side_tells_its_node_iterations(side):
     nodes = 1 if side == "node" else 2
     job = Job(side=side, nodes=nodes, exchange_every=2, batch=4, threads=1)  # type: ignore[arg-type]
     told: list[tuple[int, float]] = []
@@ -49,19 +48,19 @@ def test_every_side_tells_its_node_iterations(side: str) -> None:
 
 
 @pytest.mark.parametrize(("nodes", "degree"), [(3, 2), (12, 8)])
-def test_resampled_nodes_have_a_batch_each_on_a_sparse_overlay(nodes: int, degree: int) -> None:
+def test_resampled_nodes_have_a_batch_each_on_a_sparse_overlay(nodes, degree):
     experiment = prepared(Job(side="simulator", nodes=nodes, batch=5, resampled=True))
     assert [len(experiment.shards[node]) for node in experiment.nodes] == [5] * nodes
     assert {len(peers) for peers in experiment.overlay.neighbor_indices()} == {degree}
     assert experiment.is_guarded
 
 
-def test_the_simulator_has_the_default_exchange_for_its_size() -> None:
+def test_the_simulator_has_the_default_exchange_for_its_size():
     assert prepared(Job(side="simulator", nodes=10)).is_guarded
     assert not prepared(Job(side="simulator", nodes=1002, resampled=True)).is_paired
 
 
-def test_a_single_resampled_node_trains() -> None:
+def test_a_single_resampled_node_trains():
     told: list[int] = []
 
     def tell(node_iterations: int, busy_s: float) -> None:
@@ -74,7 +73,7 @@ def test_a_single_resampled_node_trains() -> None:
     assert told == [2]
 
 
-def test_a_job_that_cannot_be_done_says_why(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_job_that_cannot_be_done_says_why(capsys):
     job = msgspec.json.encode(Job(side="simulator", dataset="digots")).decode()
     assert bench_worker.main([job, "0"]) == 1
     failure = msgspec.json.decode(capsys.readouterr().out, type=Failure)
@@ -83,9 +82,7 @@ def test_a_job_that_cannot_be_done_says_why(capsys: pytest.CaptureFixture[str]) 
 
 
 @pytest.mark.slow
-def test_ceilings_are_printed_once(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_ceilings_are_printed_once(capsys, monkeypatch):
     monkeypatch.setattr(bench_worker, "PRODUCT_SIDE", 8)
     monkeypatch.setattr(bench_worker, "COPY_BYTES", 64)
     threads = torch.get_num_threads()
@@ -98,14 +95,14 @@ def test_ceilings_are_printed_once(
     assert min(found[0].gflops, found[0].gbytes_per_s) > 0
 
 
-def test_memory_of_children_is_counted_and_what_is_shared_once(tmp_path: Path) -> None:
+def test_memory_of_children_is_counted_and_what_is_shared_once(tmp_path):
     rollup = tmp_path / "smaps_rollup"
     rollup.write_text("0-f ---p 0 [rollup]\nRss:   900 kB\nPss:   300 kB\nPss_Dirty: 7 kB\n")
     assert bench_worker._share_bytes(rollup) == 300 * 1024
 
 
 @pytest.mark.slow
-def test_a_child_that_shares_everything_costs_little() -> None:
+def test_a_child_that_shares_everything_costs_little():
     context = multiprocessing.get_context("fork")
     here, there = context.Pipe()
     child = context.Process(target=there.recv)

@@ -49,17 +49,17 @@ def broken(why: str) -> Measured:
         (Bar(limit=3, at_least=False, unit=" s"), "≤ 3 s", 2.0, 3.1),
     ],
 )
-def test_a_bar_says_what_it_asks(bar: Bar, text: str, met: float, missed: float) -> None:
+def test_a_bar_says_what_it_asks(bar, text, met, missed):
     assert str(bar) == text
     assert bar.is_met(met)
     assert not bar.is_met(missed)
 
 
-def test_the_ratio_is_that_of_medians_and_the_range_that_of_repetitions() -> None:
+def test_the_ratio_is_that_of_medians_and_the_range_that_of_repetitions():
     assert ratios([10, 30, 20], [2, 3, 10]) == (20 / 3, 2.0, 10.0)
 
 
-def test_plain_is_taken_at_its_best_setting_that_worked() -> None:
+def test_plain_is_taken_at_its_best_setting_that_worked():
     results = {
         "plain, 1 thread": rates(1, 5, 3),
         "plain, all threads": rates(4, 4, 4),
@@ -71,7 +71,7 @@ def test_plain_is_taken_at_its_best_setting_that_worked() -> None:
         best_plain({"plain, odd": broken("slow"), "ours": rates(1)})
 
 
-def test_speed_is_counted_against_the_ceilings_of_as_many_threads() -> None:
+def test_speed_is_counted_against_the_ceilings_of_as_many_threads():
     counted = iteration(model("mlp-digits"), 16)
     found = speed(Job(side="node", threads=1), rates(1000, 3000, 2000), LIMITS)
     assert found.per_s == 2000
@@ -82,7 +82,7 @@ def test_speed_is_counted_against_the_ceilings_of_as_many_threads() -> None:
     assert (found.bound, found.share) == ("memory", found.memory_share)
 
 
-def test_ours_against_plain() -> None:
+def test_ours_against_plain():
     judge = against_plain("title", BAR)
     jobs = {"ours": Job(side="simulator"), "plain, 1 thread": Job(side="plain", threads=1)}
     workload = Workload(name="w", jobs=jobs, judge=judge)
@@ -96,7 +96,7 @@ def test_ours_against_plain() -> None:
 
 
 @pytest.mark.parametrize("side", ["ours", "plain, 1 thread"])
-def test_a_side_that_failed_makes_a_row_that_says_so(side: str) -> None:
+def test_a_side_that_failed_makes_a_row_that_says_so(side):
     judge = against_plain("title", BAR)
     jobs = {"ours": Job(side="simulator"), "plain, 1 thread": Job(side="plain", threads=1)}
     results = {"ours": rates(1), "plain, 1 thread": rates(1)} | {side: broken("no data")}
@@ -104,7 +104,7 @@ def test_a_side_that_failed_makes_a_row_that_says_so(side: str) -> None:
     assert (row.value, row.is_met, row.error) == (None, False, f"{side}: no data")
 
 
-def test_costs_are_compared_at_the_costliest_of_the_others() -> None:
+def test_costs_are_compared_at_the_costliest_of_the_others():
     bar = Bar(limit=1.15, at_least=False)
     judge = costs_at_most("title", bar, "ours, 10")
     jobs = {f"ours, {n}": Job(side="simulator", nodes=n) for n in (10, 100, 1000)}
@@ -119,7 +119,7 @@ def test_costs_are_compared_at_the_costliest_of_the_others() -> None:
     assert row.error == "ours, 100: gone"
 
 
-def test_scaling_gives_the_cost_and_the_memory() -> None:
+def test_scaling_gives_the_cost_and_the_memory():
     workload = WORKLOADS["scaling"]
     results = {name: rates(1000, 1000, 1000) for name in workload.jobs}
     results["ours, 10000"] = rates(900, 800, 1000, peak=10**10)
@@ -130,7 +130,7 @@ def test_scaling_gives_the_cost_and_the_memory() -> None:
     assert memory.bar.limit == pytest.approx((1.3 * 863_248 * 10_000 + 1e9) / 1e9, abs=0.05)
 
 
-def test_a_failure_of_the_largest_run_is_named_in_both_rows() -> None:
+def test_a_failure_of_the_largest_run_is_named_in_both_rows():
     workload = WORKLOADS["scaling"]
     results = {name: rates(1000) for name in workload.jobs}
     results["ours, 10000"] = broken("no room")
@@ -138,11 +138,11 @@ def test_a_failure_of_the_largest_run_is_named_in_both_rows() -> None:
     assert ["no room" in row.error for row in outcome.rows] == [True, True]
 
 
-def test_memory_may_be_the_state_and_a_third_and_a_gigabyte() -> None:
+def test_memory_may_be_the_state_and_a_third_and_a_gigabyte():
     assert allowed_bytes(10 * state_bytes(model("mlp-digits"))) == 1.3 * 8_632_480 + 1e9
 
 
-def test_the_share_is_that_of_the_tighter_ceiling() -> None:
+def test_the_share_is_that_of_the_tighter_ceiling():
     judge = share_of_ceiling("title", Bar(limit=75, unit=" %"))
     job = Job(side="simulator", model="mlp-mnist", batch=100)
     workload = Workload(name="w", jobs={"ours": job}, judge=judge)
@@ -154,7 +154,7 @@ def test_the_share_is_that_of_the_tighter_ceiling() -> None:
     assert judge(workload, {"ours": broken("why")}, LIMITS).rows[0].error == "why"
 
 
-def test_whole_runs_are_compared_or_taken_as_they_are() -> None:
+def test_whole_runs_are_compared_or_taken_as_they_are():
     compare = run_ratio("title", Bar(limit=0.9), "two", "one")
     workload = Workload(name="w", judge=compare)
     results = {"one": rates(100, 110, 90), "two": rates(95, 95, 99)}
@@ -168,7 +168,7 @@ def test_whole_runs_are_compared_or_taken_as_they_are() -> None:
     assert value(workload, {"ours": broken("why")}, LIMITS).rows[0].error == "why"
 
 
-def test_every_workload_against_plain_tries_one_thread_and_all_with_both_ways_of_waiting() -> None:
+def test_every_workload_against_plain_tries_one_thread_and_all_with_both_ways_of_waiting():
     for name in ("w1", "w1-10", "w2", "w3"):
         jobs = WORKLOADS[name].jobs
         settings = {(j.threads, j.spins) for j in jobs.values() if j.side == "plain"}
@@ -180,7 +180,7 @@ def test_every_workload_against_plain_tries_one_thread_and_all_with_both_ways_of
             assert msgspec.structs.replace(job, **fixed) == ours
 
 
-def test_a_single_node_is_compared_on_one_thread() -> None:
+def test_a_single_node_is_compared_on_one_thread():
     for name in ("node-digits", "node-mnist"):
         jobs = WORKLOADS[name].jobs.values()
         assert {(job.side, job.nodes, job.threads) for job in jobs} == {
@@ -189,7 +189,7 @@ def test_a_single_node_is_compared_on_one_thread() -> None:
         }
 
 
-def test_workloads_are_chosen_by_name_in_the_order_of_the_table() -> None:
+def test_workloads_are_chosen_by_name_in_the_order_of_the_table():
     assert [w.name for w in chosen(" w2, w1 ", WORKLOADS)] == ["w1", "w2"]
     assert [w.name for w in chosen("", WORKLOADS)] == list(WORKLOADS)
     with pytest.raises(typer.BadParameter, match="got `w9` - at --only"):

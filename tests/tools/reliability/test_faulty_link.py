@@ -3,7 +3,6 @@
 import socket
 import threading
 import time
-from collections.abc import Iterator
 
 import pytest
 
@@ -42,7 +41,7 @@ def echo(connection: socket.socket) -> None:
 
 
 @pytest.fixture
-def link() -> Iterator[Link]:
+def link():
     there = Echo()
     with FaultyLinks() as links:
         yield links.to(there.address)
@@ -64,7 +63,7 @@ def returned(connection: socket.socket, size: int) -> bytes:
     return found
 
 
-def test_everything_passes_both_ways(link: Link) -> None:
+def test_everything_passes_both_ways(link):
     data = bytes(range(256)) * 4096
     with connect(link) as connection:
         sending = threading.Thread(target=connection.sendall, args=(data,))
@@ -74,7 +73,7 @@ def test_everything_passes_both_ways(link: Link) -> None:
 
 
 @pytest.mark.slow
-def test_a_slow_link_takes_its_time(link: Link) -> None:
+def test_a_slow_link_takes_its_time(link):
     """Never less than the rate allows, there and back; the first piece is paid for as well."""
     link.slow(200_000)
     begun_s = time.monotonic()
@@ -85,7 +84,7 @@ def test_a_slow_link_takes_its_time(link: Link) -> None:
 
 
 @pytest.mark.slow
-def test_the_end_of_one_is_told_to_the_other(link: Link) -> None:
+def test_the_end_of_one_is_told_to_the_other(link):
     with connect(link) as connection:
         connection.sendall(b"last")
         connection.shutdown(socket.SHUT_WR)

@@ -11,7 +11,7 @@ from tools.reliability import kill_saves
 
 @pytest.mark.slow
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="forks")
-def test_nothing_is_lost_at_any_point_in_saving() -> None:
+def test_nothing_is_lost_at_any_point_in_saving():
     """In a process of its own, which has no threads that a fork would miss."""
     with Forked("-m", "tools.reliability.kill_saves", "--kills", "2") as tool:
         assert tool.wait() == 0, tool.output
@@ -22,7 +22,7 @@ def test_nothing_is_lost_at_any_point_in_saving() -> None:
     assert lines[-1] == f"{len(POINTS) + 2} kills; nothing was lost"
 
 
-def test_every_kill_ends_another_life() -> None:
+def test_every_kill_ends_another_life():
     ends = list(kill_saves.lives(kills=3, seed=1))
     assert len(ends) == len(POINTS) + 3
     assert len({what for what, _, _ in ends}) == len(ends)

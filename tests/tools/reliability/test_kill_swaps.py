@@ -15,7 +15,7 @@ def test_every_survivor_has_a_discriminator_of_its_own(tmp_path, monkeypatch):
     assert found.swaps > 0
 
 
-def test_what_is_doubled_or_lost_is_told() -> None:
+def test_what_is_doubled_or_lost_is_told():
     assert Aftermath("0", ("1.a", "2.a", "0.a"), 9).is_whole
     assert not Aftermath("0", ("1.a", "1.a", "0.a"), 9).is_whole
     assert not Aftermath("0", ("1.a", "2.a"), 9).is_whole

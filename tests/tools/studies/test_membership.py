@@ -12,7 +12,7 @@ from tools.studies._settings import with_defaults
 from tools.studies.membership import by_images, by_neighbors, in_split_runs, measured
 
 
-def test_whoever_knows_everything_has_everything() -> None:
+def test_whoever_knows_everything_has_everything():
     inside, outside = torch.linspace(2, 3, 50), torch.linspace(0, 1, 200)
     leak = measured("x", [inside, 10 * inside], [outside, 10 * outside])
     assert (leak.auc, leak.caught) == (1.0, 1.0)
@@ -27,21 +27,21 @@ def prepared(algorithm: str) -> Experiment:
 
 
 @pytest.mark.slow
-def test_neighbors_are_heard_out() -> None:
+def test_neighbors_are_heard_out():
     leaks = by_neighbors(prepared("gossip"))
     assert [leak.attacker for leak in leaks] == ["neighbor", "calibrated"]
     assert all(0 <= figure <= 1 for leak in leaks for figure in leak[1:])
 
 
 @pytest.mark.slow
-def test_images_are_looked_at() -> None:
+def test_images_are_looked_at():
     (leak,) = by_images(prepared("gossip-samples"))
     assert leak.attacker == "images"
     assert all(0 <= figure <= 1 for figure in leak[1:])
 
 
 @pytest.mark.slow
-def test_workers_and_coordinator_are_heard_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_workers_and_coordinator_are_heard_out(monkeypatch):
     monkeypatch.setattr(attack_membership, "SURROGATE_STEPS", 3)
     leaks = in_split_runs(prepared("md-gan"))
     assert [leak.attacker for leak in leaks] == ["next worker", "coordinator"]

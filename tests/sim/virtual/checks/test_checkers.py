@@ -24,7 +24,7 @@ def sampled_trace(seed: int, folder: Path, check_nodes: int) -> str:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 2, 4])
-def test_a_sample_raises_no_false_alarm_and_changes_no_event(seed: int, tmp_path: Path) -> None:
+def test_a_sample_raises_no_false_alarm_and_changes_no_event(seed, tmp_path):
     assert sampled_trace(seed, tmp_path, 4) == clean_trial(seed, watched=False).trace
 
 
@@ -33,34 +33,30 @@ def test_a_sample_raises_no_false_alarm_and_changes_no_event(seed: int, tmp_path
     ("plant", "seed"),
     [(planted.wrong_weights, 0), (planted.lost_acknowledgment, 0), (planted.mass_lost, 4)],
 )
-def test_a_sample_finds_mistakes(
-    plant: planted.Plant, seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_sample_finds_mistakes(plant, seed, tmp_path, monkeypatch):
     plant(monkeypatch)
     with pytest.raises(CheckFailed):
         sampled_trace(seed, tmp_path, 2)
 
 
-def test_only_followed_nodes_have_a_story(tmp_path: Path) -> None:
+def test_only_followed_nodes_have_a_story(tmp_path):
     story = Recorded(tmp_path, virtual={"check_nodes": 2}).until(15.0).checkers.story
     assert ["TrainingDone" in story.of(node) for node in "012"] == [True, False, True]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("check_nodes", "sweeps"), [(3, SWEEPS_PER_WHOLE), (2, 1)])
-def test_a_sample_sweeps_the_whole_overlay_rarely(
-    check_nodes: int, sweeps: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_sample_sweeps_the_whole_overlay_rarely(check_nodes, sweeps, tmp_path, monkeypatch):
     swept: list[LinksHeal] = []
     monkeypatch.setattr(LinksHeal, "sweep", lambda self: swept.append(self))
     Recorded(tmp_path, virtual={"check_nodes": check_nodes}).until(SWEEPS_PER_WHOLE * SWEEP_S)
     assert len(swept) == sweeps
 
 
-def test_trials_follow_every_node() -> None:
+def test_trials_follow_every_node():
     assert drawn(0, 500).virtual.check_nodes == 500
 
 
-def test_a_sample_is_not_empty() -> None:
+def test_a_sample_is_not_empty():
     with pytest.raises(ConfigError, match=r"virtual\.check_nodes"):
         VirtualConfig(check_nodes=0)

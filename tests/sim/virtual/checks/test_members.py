@@ -1,7 +1,6 @@
 """A link whose state contradicts the world is found."""
 
 import math
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -28,7 +27,7 @@ pytestmark = pytest.mark.slow
 CALM = {"duration_s": 600.0, "calm_s": 590.0}
 
 
-def test_a_peer_that_is_there_is_ready(tmp_path: Path) -> None:
+def test_a_peer_that_is_there_is_ready(tmp_path):
     recorded = Recorded(tmp_path, virtual=CALM).until(HEALED_S + 50.0)
     machine = recorded.world.members["1"].machine
     assert machine is not None
@@ -38,7 +37,7 @@ def test_a_peer_that_is_there_is_ready(tmp_path: Path) -> None:
     assert caught.value.got == "`greeted`"
 
 
-def test_a_peer_that_is_gone_is_not_ready(tmp_path: Path) -> None:
+def test_a_peer_that_is_gone_is_not_ready(tmp_path):
     recorded = Recorded(tmp_path, virtual=CALM).until(25.0)
     recorded.world.crash("2", returns=False)
     recorded.checkers._weather.shifted(25.0, "2")
@@ -53,7 +52,7 @@ def test_a_peer_that_is_gone_is_not_ready(tmp_path: Path) -> None:
 VIEWS = MembershipConfig(views="partial", probe_s=2.0, suspicion=1.5, active=3, passive=8)
 
 
-def test_partial_views_outlast_crashes_late_joins_and_partitions(tmp_path: Path) -> None:
+def test_partial_views_outlast_crashes_late_joins_and_partitions(tmp_path):
     faults = {"crash": 0.004, "restart_s": 10.0, "joins": 0.3, "partitions": 40.0, "loss": 0.02}
     virtual = {**faults, "duration_s": 400.0, "calm_s": 230.0, "partition_s": 40.0}
     recorded = Recorded(tmp_path, nodes=12, overlay="ring", membership=VIEWS, virtual=virtual)
@@ -65,7 +64,7 @@ def test_partial_views_outlast_crashes_late_joins_and_partitions(tmp_path: Path)
 
 
 @pytest.mark.parametrize(("forget", "flaw"), [("01", "connected"), ("0", "each other")])
-def test_partial_views_that_stay_wrong_are_found(tmp_path: Path, forget: str, flaw: str) -> None:
+def test_partial_views_that_stay_wrong_are_found(tmp_path, forget, flaw):
     recorded = Recorded(tmp_path, nodes=2, overlay="complete", membership=VIEWS, virtual=CALM)
     recorded.until(200.0)
     for node in forget:
@@ -84,7 +83,7 @@ def test_partial_views_that_stay_wrong_are_found(tmp_path: Path, forget: str, fl
         ({"a": "b", "b": "c", "c": "az"}, 3),
     ],
 )
-def test_only_nodes_that_list_each_other_are_connected(views, count) -> None:
+def test_only_nodes_that_list_each_other_are_connected(views, count):
     assert pieces(views) == count
 
 
@@ -92,7 +91,7 @@ def test_only_nodes_that_list_each_other_are_connected(views, count) -> None:
 @pytest.mark.parametrize(
     ("kind", "during"), [("freeze", (math.inf, 0)), ("crash", (5, 0)), ("partition", (5, math.inf))]
 )
-def test_time_limits_start_anew_when_a_fault_ends(kind, during) -> None:
+def test_time_limits_start_anew_when_a_fault_ends(kind, during):
     history, outage = (
         OutageHistory("ab", 0),
         Outage(kind=kind, nodes=frozenset("a"), from_s=5, to_s=9),
@@ -127,14 +126,14 @@ def linked(ground, *views: str):
         (HEALED_S + 1, "2", ("12", "0", ""), "`2` to be gone"),
     ],
 )
-def test_healed_links_lead_to_exactly_the_running_neighbors(now, down, views, complaint) -> None:
+def test_healed_links_lead_to_exactly_the_running_neighbors(now, down, views, complaint):
     with finding(complaint):
         LinksHeal(linked(ground_of(now, down), *views)).sweep()
 
 
 @pytest.mark.always
 @pytest.mark.parametrize("excuse", ["leaves", "has just started", "is busy"])
-def test_a_link_to_a_neighbor_with_an_excuse_need_not_be_ready(excuse) -> None:
+def test_a_link_to_a_neighbor_with_an_excuse_need_not_be_ready(excuse):
     ground = linked(ground_of(1000), "1", "02", "01")
     ground.peer("2").phase = Phase.LEAVING if excuse == "leaves" else Phase.TRAINING
     ground.weather.shifted(999 if excuse == "has just started" else 0, "2")
@@ -175,7 +174,7 @@ def test_a_settled_table_lists_exactly_the_running_members_as_alive(
         (HEALED_S, ("1", "0", ""), ""),
     ],
 )
-def test_a_flaw_of_settled_views_counts_at_the_second_look(now, views, complaint) -> None:
+def test_a_flaw_of_settled_views_counts_at_the_second_look(now, views, complaint):
     check = PartialViewsHeal(linked(ground_of(now, membership=VIEWS), *views))
     check.sweep()
     with finding(complaint):
@@ -184,7 +183,7 @@ def test_a_flaw_of_settled_views_counts_at_the_second_look(now, views, complaint
 
 @pytest.mark.always
 @pytest.mark.parametrize(("others", "complaint"), [(11, ""), (12, "3 active and 8 passive")])
-def test_a_node_knows_no_more_others_than_fit_its_two_views(others, complaint) -> None:
+def test_a_node_knows_no_more_others_than_fit_its_two_views(others, complaint):
     ground = linked(ground_of(0, membership=VIEWS), "", "", "")
     ground.peer("1").members.return_value = range(others + 1)
     with finding(complaint):

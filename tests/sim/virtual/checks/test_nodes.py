@@ -47,7 +47,7 @@ def phase_of(recorded: Recorded, node: str) -> str:
     return machine.phase.value
 
 
-def test_a_node_that_waits_for_others_in_vain_goes_on(tmp_path: Path) -> None:
+def test_a_node_that_waits_for_others_in_vain_goes_on(tmp_path):
     recorded = Recorded(tmp_path)
     recorded.world.network.part(frozenset("0"))
     recorded.until(30.0)
@@ -58,9 +58,7 @@ def test_a_node_that_waits_for_others_in_vain_goes_on(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("timer", "phase"), [("gather", "gathering"), ("settle", "settling"), ("drain", "leaving")]
 )
-def test_a_forgotten_timer_is_found(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, timer: str, phase: str
-) -> None:
+def test_a_forgotten_timer_is_found(tmp_path, monkeypatch, timer, phase):
     """Node 0 hears nothing of the others, who could end its waiting."""
     changes = {"iterations": 20, "final": "average"}
     recorded = Recorded(tmp_path, **(changes if timer == "settle" else {}))
@@ -75,7 +73,7 @@ def test_a_forgotten_timer_is_found(
     assert "without progress" in caught.value.got
 
 
-def test_a_training_that_never_ends_is_found(tmp_path: Path) -> None:
+def test_a_training_that_never_ends_is_found(tmp_path):
     recorded = Recorded(tmp_path).until(25.0)
     worker = recorded.world.members["1"].worker
     assert worker is not None
@@ -86,7 +84,7 @@ def test_a_training_that_never_ends_is_found(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_pause_is_no_fault_of_the_node(tmp_path: Path) -> None:
+def test_a_pause_is_no_fault_of_the_node(tmp_path):
     recorded = Recorded(tmp_path)
     outage = Outage(kind="pause", nodes=frozenset("1"), from_s=25.0, to_s=90.0)
     recorded.world.plan(outage)
@@ -97,7 +95,7 @@ def test_a_pause_is_no_fault_of_the_node(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_the_last_step_begins_though_a_node_is_gone(tmp_path: Path) -> None:
+def test_the_last_step_begins_though_a_node_is_gone(tmp_path):
     """A node that waits for the dead waits for `final_wait_s`, and the check bears with that."""
     recorded = Recorded(tmp_path, iterations=20, final="average", virtual={"duration_s": 300.0})
     recorded.until(5.0)
@@ -106,7 +104,7 @@ def test_the_last_step_begins_though_a_node_is_gone(tmp_path: Path) -> None:
     assert all(recorded.world.members[node].ended is not None for node in "01")
 
 
-def test_memory_of_vectors_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_memory_of_vectors_is_bounded(tmp_path, monkeypatch):
     recorded = Recorded(tmp_path).until(15.0)
     monkeypatch.setattr(Exchanges, "held_bytes", lambda self: 10_000)
     with pytest.raises(CheckFailed, match=r"bytes .* 2 neighbors"):
@@ -114,7 +112,7 @@ def test_memory_of_vectors_is_bounded(tmp_path: Path, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("what", ["messages", "vectors", "messages in flight"])
-def test_queues_are_bounded(tmp_path: Path, what: str) -> None:
+def test_queues_are_bounded(tmp_path, what):
     recorded = Recorded(tmp_path).until(15.0)
     connection = recorded.world.network._connections["1", "2"]
     frames: list[bytes | memoryview] = [b"x"]
@@ -132,7 +130,7 @@ def test_queues_are_bounded(tmp_path: Path, what: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_checkpoint_can_be_loaded(tmp_path: Path) -> None:
+def test_a_checkpoint_can_be_loaded(tmp_path):
     recorded = Recorded(tmp_path).until(45.0)
     saved = next(m for m in recorded.moments if isinstance(m.event, ev.SavingDone))
     assert isinstance(saved.event, ev.SavingDone)
@@ -145,7 +143,7 @@ def test_a_checkpoint_can_be_loaded(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_discriminators_go_round(tmp_path: Path) -> None:
+def test_discriminators_go_round(tmp_path):
     """Three nodes: two swap in every round, and the third with the next that is free."""
     run = Recorded(tmp_path, algorithm="gossip-swap")
     run.play()
@@ -153,9 +151,7 @@ def test_discriminators_go_round(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_one_that_stays_though_it_was_taken_is_found_out(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_one_that_stays_though_it_was_taken_is_found_out(tmp_path, monkeypatch):
     """The node that gives first goes on with what it has given."""
     keep = Swaps.keep
 
@@ -182,7 +178,7 @@ def test_one_that_stays_though_it_was_taken_is_found_out(
         (Phase.MIXING, 0),
     ],
 )
-def test_each_phase_has_the_time_limit_of_its_own_setting(phase, limit_s) -> None:
+def test_each_phase_has_the_time_limit_of_its_own_setting(phase, limit_s):
     daemon = DaemonConfig(wait_s=3, drain_s=5, final_wait_s=7 * PARTS_OF_WAIT, final_round_s=9)
     ground = ground_of(0, "12", daemon=daemon, swap=SwapConfig(wait_s=11), exchange_every=7)
     ground.peer("0").phase, check = phase, BoundedWaits(ground)

@@ -1,7 +1,6 @@
 """A node's story can be read, and the trace of a run is equal for equal runs."""
 
 import hashlib
-from pathlib import Path
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -21,7 +20,7 @@ def moment_of(number: int) -> MachineStep:
     )
 
 
-def test_a_story_tells_the_last_events_and_what_befell_a_node() -> None:
+def test_a_story_tells_the_last_events_and_what_befell_a_node():
     story = Story()
     for number in range(STORY_EVENTS):
         story.add(moment_of(number))
@@ -35,7 +34,7 @@ def test_a_story_tells_the_last_events_and_what_befell_a_node() -> None:
     assert story.of("b") == "the last 0 events of `b`:"
 
 
-def test_a_story_names_messages_and_exchanges_and_keeps_no_vectors(tmp_path: Path) -> None:
+def test_a_story_names_messages_and_exchanges_and_keeps_no_vectors(tmp_path):
     recorded = Recorded(tmp_path).until(30.0)
     told = recorded.checkers.story.of("0")
     assert "Received(1>0#1, Hello) -> Reply(1>0#1, Welcome)" in told
@@ -46,7 +45,7 @@ def test_a_story_names_messages_and_exchanges_and_keeps_no_vectors(tmp_path: Pat
     assert "digest" not in told
 
 
-def test_a_trace_is_the_digest_of_its_lines() -> None:
+def test_a_trace_is_the_digest_of_its_lines():
     trace, lines = Trace(), []
     for number in range(TRACE_LINES + 7):
         trace.add(moment_of(number))
@@ -56,7 +55,7 @@ def test_a_trace_is_the_digest_of_its_lines() -> None:
     assert trace.digest() == trace.digest()
 
 
-def test_a_trace_knows_what_came(tmp_path: Path) -> None:
+def test_a_trace_knows_what_came(tmp_path):
     """One exchange instead of another is another trace."""
     heard = [one for one in Recorded(tmp_path).until(30.0).moments if "vector_received" in str(one)]
     traces = [Trace(), Trace()]

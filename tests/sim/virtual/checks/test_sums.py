@@ -1,7 +1,6 @@
 """Lost or doubled mass, wrong mixtures and wrong sums of statistics are found."""
 
 import itertools
-from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -30,8 +29,6 @@ from tests.sim.virtual.checks.grounds import finding, ground_of
 from tests.sim.virtual.trials import Recorded, config_of
 from tools.trials import checked_run
 
-Break = Callable[[pytest.MonkeyPatch], None]
-
 
 def recorded(folder: Path, **changes: Any) -> Recorded:
     """Three nodes that part with mass, and do not train."""
@@ -40,7 +37,7 @@ def recorded(folder: Path, **changes: Any) -> Recorded:
 
 
 @pytest.mark.slow
-def test_mass_goes_round(tmp_path: Path) -> None:
+def test_mass_goes_round(tmp_path):
     run = recorded(tmp_path)
     run.play()
     run.find("vector_mixed")
@@ -114,17 +111,13 @@ def drifting(patch: pytest.MonkeyPatch) -> None:
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
-def test_mass_that_goes_wrong(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, broken: Break, complaint: str
-) -> None:
+def test_mass_that_goes_wrong(tmp_path, monkeypatch, broken, complaint):
     broken(monkeypatch)
     with pytest.raises(CheckFailed, match=complaint):
         recorded(tmp_path).until(60.0)
 
 
-def test_the_weighted_numbers_are_summed_too(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_weighted_numbers_are_summed_too(tmp_path, monkeypatch):
     drifting(monkeypatch)
     run = recorded(tmp_path)
     # The mixture itself would be caught by another invariant.
@@ -135,7 +128,7 @@ def test_the_weighted_numbers_are_summed_too(
 
 
 @pytest.mark.slow
-def test_a_piece_does_not_stay_in_doubt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_piece_does_not_stay_in_doubt(tmp_path, monkeypatch):
     monkeypatch.setattr(Exchanges, "acknowledged", lambda self, peer, ack: None)
     with pytest.raises(CheckFailed, match="an answer to a push-sum message"):
         recorded(tmp_path, virtual={"duration_s": 900.0, "calm_s": 890.0}).play()
@@ -143,13 +136,13 @@ def test_a_piece_does_not_stay_in_doubt(tmp_path: Path, monkeypatch: pytest.Monk
 
 @pytest.mark.slow
 @pytest.mark.parametrize("restart_s", [0.0, 20.0])
-def test_what_ends_with_a_life_is_not_missed(tmp_path: Path, restart_s: float) -> None:
+def test_what_ends_with_a_life_is_not_missed(tmp_path, restart_s):
     run = recorded(tmp_path, virtual={"crash": 0.01, "restart_s": restart_s, "duration_s": 300.0})
     run.play()
     assert any(moment.incarnation > 1 for moment in run.moments) == (restart_s > 0)
 
 
-def test_a_mixture_is_the_stated_one(tmp_path: Path) -> None:
+def test_a_mixture_is_the_stated_one(tmp_path):
     recorded = Recorded(tmp_path).until(25.0)
     moment = next(m for m in recorded.moments if isinstance(m.event, ev.MixingDone))
     assert isinstance(moment.event, ev.MixingDone)
@@ -183,13 +176,7 @@ def without_bases(own_P: Tensor, incoming: list[Incoming], own_weight: float) ->
         ("ad-psgd", without_bases, "the mean of 1 vectors of G"),
     ],
 )
-def test_mixtures_by_weight_and_by_difference(
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    algorithm: str,
-    wrong: Callable[..., list[float]],
-    complaint: str,
-) -> None:
+def test_mixtures_by_weight_and_by_difference(tmp_path, monkeypatch, algorithm, wrong, complaint):
     Recorded(tmp_path, algorithm=algorithm).until(60.0)
     monkeypatch.setattr(p2pgan.mixing.robust, "merge", wrong)
     with pytest.raises(CheckFailed, match=complaint):
@@ -228,7 +215,7 @@ def logs(check, node: str, kind: type, **fields: Any) -> None:
         ({"123": 6, "345": 12}, "only one secure sum"),
     ],
 )
-def test_a_secure_sum_is_exact_large_enough_and_apart_from_all_others(totals, complaint) -> None:
+def test_a_secure_sum_is_exact_large_enough_and_apart_from_all_others(totals, complaint):
     def words(number) -> bytes:
         return np.array([int(number)], WORD).tobytes()
 
@@ -242,7 +229,7 @@ def test_a_secure_sum_is_exact_large_enough_and_apart_from_all_others(totals, co
 
 
 @pytest.mark.parametrize(("again", "complaint"), [(b"one", ""), (b"", ""), (b"two", "second")])
-def test_a_node_reveals_only_one_unmasking_key(again, complaint) -> None:
+def test_a_node_reveals_only_one_unmasking_key(again, complaint):
     rows = [SimpleNamespace(node="1", roster=1, key=key) for key in (b"one", again)]
     with finding(complaint):
         CommonSums(ground_of(0)).orders()[do.Send](at("0"), Mock(message=Mock(Summing, rows=rows)))
@@ -264,7 +251,7 @@ def half_sent() -> Masses:
 @pytest.mark.parametrize(
     ("waited_s", "complaint"), [(DECIDED_S - 1, ""), (DECIDED_S + 1, "unanswered")]
 )
-def test_sent_mass_must_be_answered_in_time(waited_s, complaint) -> None:
+def test_sent_mass_must_be_answered_in_time(waited_s, complaint):
     check = half_sent()
     check.ground.world.timeline.now = waited_s
     with finding(complaint):
@@ -275,7 +262,7 @@ def test_sent_mass_must_be_answered_in_time(waited_s, complaint) -> None:
     ("node", "reason", "complaint"),
     [("0", "peer_lost", ""), ("0", "busy", "only if it was refused"), ("1", "busy", "be merged")],
 )
-def test_accepted_mass_is_neither_taken_back_nor_dropped(node, reason, complaint) -> None:
+def test_accepted_mass_is_neither_taken_back_nor_dropped(node, reason, complaint):
     check = half_sent()
     logs(check, "1", schema.VectorReceived, exchange="x", purpose="mass")
     with finding(complaint):

@@ -1,7 +1,5 @@
 """Vectors are sent, taken and mixed once: a machine that says something else is found out."""
 
-from pathlib import Path
-
 import pytest
 from msgspec.structs import replace
 
@@ -17,7 +15,7 @@ from tests.sim.virtual.trials import Recorded, said, without
 
 
 @pytest.fixture
-def recorded(tmp_path: Path) -> Recorded:
+def recorded(tmp_path):
     """Three nodes after three rounds."""
     return Recorded(tmp_path).until(31.0)
 
@@ -34,18 +32,18 @@ def complaint(recorded: Recorded, *moments: MachineStep) -> CheckFailed:
     return caught.value
 
 
-def test_an_exchange_id_says_who_when_and_which() -> None:
+def test_an_exchange_id_says_who_when_and_which():
     assert parsed("a.b.0000000c.17") == ("a.b", 12, 17)
 
 
-def test_a_vector_is_taken_once(recorded: Recorded) -> None:
+def test_a_vector_is_taken_once(recorded):
     moment, record = recorded.find("vector_received")
     error = complaint(recorded, moment)
     assert record.fields["exchange"] in error.got
     assert "repeated" in error.got
 
 
-def test_numbers_of_what_is_taken_rise(recorded: Recorded) -> None:
+def test_numbers_of_what_is_taken_rise(recorded):
     moment, record = recorded.find("vector_received")
     sender, incarnation, number = parsed(record.fields["exchange"])
     assert number > 1
@@ -53,7 +51,7 @@ def test_numbers_of_what_is_taken_rise(recorded: Recorded) -> None:
     assert "out of order" in complaint(recorded, said(moment, record, exchange=older)).got
 
 
-def test_nothing_of_an_earlier_life_is_taken(recorded: Recorded) -> None:
+def test_nothing_of_an_earlier_life_is_taken(recorded):
     moment, record = recorded.find("vector_received")
     sender, _, number = parsed(record.fields["exchange"])
     met = next(
@@ -74,7 +72,7 @@ def test_nothing_of_an_earlier_life_is_taken(recorded: Recorded) -> None:
     assert "incarnation 1" in complaint(recorded, met).got
 
 
-def test_a_node_that_answers_is_met_as_well(recorded: Recorded) -> None:
+def test_a_node_that_answers_is_met_as_well(recorded):
     met = next(
         one
         for one in recorded.moments
@@ -86,7 +84,7 @@ def test_a_node_that_answers_is_met_as_well(recorded: Recorded) -> None:
     assert "after 7" in complaint(recorded, met).got
 
 
-def test_what_is_taken_is_acknowledged_at_once(recorded: Recorded) -> None:
+def test_what_is_taken_is_acknowledged_at_once(recorded):
     moment, record = recorded.find("vector_received")
     sender, incarnation, number = parsed(record.fields["exchange"])
     newer = {**record.fields, "exchange": f"{sender}.{incarnation:08x}.{number + 10}"}
@@ -97,7 +95,7 @@ def test_what_is_taken_is_acknowledged_at_once(recorded: Recorded) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["vector_mixed", "vector_judged", "vector_dropped"])
-def test_a_vector_ends_once(recorded: Recorded, kind: str) -> None:
+def test_a_vector_ends_once(recorded, kind):
     moment, record = recorded.find("vector_mixed")
     again = replace(
         record, kind=kind, fields={**record.fields, "reason": "superseded", "score": 1.0}
@@ -106,14 +104,14 @@ def test_a_vector_ends_once(recorded: Recorded, kind: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_repetition_may_be_dropped_as_often_as_it_comes(recorded: Recorded) -> None:
+def test_a_repetition_may_be_dropped_as_often_as_it_comes(recorded):
     moment, record = recorded.find("vector_received")
     for _ in range(2):
         dropped = replace(record, kind="vector_dropped")
         recorded.checkers.watch(said(moment, dropped, reason="repeated"))
 
 
-def test_an_id_is_ones_own_and_used_once(recorded: Recorded) -> None:
+def test_an_id_is_ones_own_and_used_once(recorded):
     moment, record = recorded.find("vector_sent")
     recorded.checkers.watch(said(moment, record, exchange=f"{moment.node}.00000001.99"))
     complaint(recorded, said(moment, record, exchange=f"{moment.node}.00000001.99"))
@@ -121,7 +119,7 @@ def test_an_id_is_ones_own_and_used_once(recorded: Recorded) -> None:
     complaint(recorded, said(moment, record, exchange="x.00000001.100"))
 
 
-def test_no_node_acknowledges_what_it_has_not_recorded(recorded: Recorded) -> None:
+def test_no_node_acknowledges_what_it_has_not_recorded(recorded):
     moment, record = recorded.find("vector_sent")
     exchange = f"{moment.node}.00000001.99"
     recorded.checkers.watch(said(moment, record, exchange=exchange))
@@ -131,7 +129,7 @@ def test_no_node_acknowledges_what_it_has_not_recorded(recorded: Recorded) -> No
     assert exchange in error.got
 
 
-def test_a_node_that_leaves_has_accounted_for_all(recorded: Recorded) -> None:
+def test_a_node_that_leaves_has_accounted_for_all(recorded):
     moment, record = recorded.find("vector_sent")
     stopped = do.Record.of(NodeStopped(reason="stopped", iterations=30, rounds=3), record.clock)
     sent = said(moment, record, exchange=f"{moment.node}.00000001.99")
@@ -139,7 +137,7 @@ def test_a_node_that_leaves_has_accounted_for_all(recorded: Recorded) -> None:
     assert "still open" in complaint(recorded, both).got
 
 
-def test_what_is_on_its_way_to_nowhere_is_missed(recorded: Recorded) -> None:
+def test_what_is_on_its_way_to_nowhere_is_missed(recorded):
     """It was sent, says the sender, and unanswered."""
     moment, record = recorded.find("vector_sent")
     recorded.checkers.watch(said(moment, record, exchange=f"{moment.node}.00000001.99"))
@@ -147,7 +145,7 @@ def test_what_is_on_its_way_to_nowhere_is_missed(recorded: Recorded) -> None:
         recorded.until(40.0)
 
 
-def test_what_was_lost_on_the_way_is_not_missed(recorded: Recorded) -> None:
+def test_what_was_lost_on_the_way_is_not_missed(recorded):
     moment, record = recorded.find("vector_sent")
     recorded.checkers.watch(said(moment, record, exchange=f"{moment.node}.00000001.99"))
     for connection in recorded.world.network._connections.values():
@@ -155,7 +153,7 @@ def test_what_was_lost_on_the_way_is_not_missed(recorded: Recorded) -> None:
     recorded.until(40.0)
 
 
-def test_vectors_of_runs_with_a_coordinator_are_left_alone(recorded: Recorded) -> None:
+def test_vectors_of_runs_with_a_coordinator_are_left_alone(recorded):
     moment, record = recorded.find("vector_received")
     for kind in ("vector_sent", "vector_received", "vector_mixed", "vector_dropped"):
         recorded.checkers.watch(
@@ -172,7 +170,7 @@ def test_vectors_of_runs_with_a_coordinator_are_left_alone(recorded: Recorded) -
 
 
 @pytest.mark.slow
-def test_long_delays_are_no_violation(tmp_path: Path) -> None:
+def test_long_delays_are_no_violation(tmp_path):
     """As in the preset `extreme`: most vectors are overtaken on their way."""
     virtual = {"delay_rounds": 10.0, "duration_s": 3000.0}
     run = Recorded(tmp_path, exchange=ExchangeConfig(fanout=2), virtual=virtual)
