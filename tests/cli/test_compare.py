@@ -76,7 +76,7 @@ def test_its_own_options_are_these(app):
     parameters = typer.main.get_command(app).params
     names = {n for p in parameters for n in (*p.opts, *p.secondary_opts) if n.startswith("--")}
     shared = {f"--{key.replace('_', '-')}" for key in RUN_OPTIONS} | {"--config", "--set", "--from"}
-    shared -= {"--algorithm", "--nodes", "--minutes"}
+    shared -= {"--nodes", "--minutes"}
     assert names - shared - {"--install-completion", "--show-completion"} == OWN
 
 

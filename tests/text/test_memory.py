@@ -20,7 +20,6 @@ TOO_MUCH = 2**60
 )
 def test_the_command_says_it_in_one_line(monkeypatch, capsys, allocate):
     monkeypatch.setattr(app, "app", lambda prog_name: allocate(TOO_MUCH))
-    monkeypatch.setattr(app, "_command_of", lambda words: None)
     monkeypatch.setattr(sys, "argv", ["p2pgan"])
     with pytest.raises(SystemExit, match="1"):
         app.main()
