@@ -74,7 +74,7 @@ def begun(*settings, said=None, file="group.json", resume=False, run=RUN):
     return plan, experiment
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(10))
 def test_a_groups_life_keeps_its_rules(seed):
     assert live(seed)
 

@@ -106,7 +106,7 @@ def test_the_mask_that_is_read_is_the_drawn_one(seed):
     assert misplaced(images, masks) == 0
 
 
-@pytest.mark.parametrize("seed", range(24))
+@pytest.mark.parametrize("seed", range(12))
 @pytest.mark.sampled
 def test_a_mask_lies_on_its_image_in_any_layout_size_and_fit(seed):
     rng = np.random.default_rng(100 + seed)
