@@ -16,7 +16,7 @@ from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.exports import KINDS, TENSORS, endings, is_export
 from p2pgan.gan.modules.dependence import for_export
 from p2pgan.gan.sampler import Sampler
-from p2pgan.pixels import ImagesU8, to_uint8
+from p2pgan.pixels import Floats, ImagesU8, to_uint8
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.fingerprint import digest_of
 from p2pgan.plan.images import unheard
@@ -26,6 +26,7 @@ from p2pgan.results.best_node import taken
 from p2pgan.results.copying import CopyCheck
 from p2pgan.results.export import export
 from p2pgan.results.finished import stored_outcome
+from p2pgan.results.personal import tuning_images
 from p2pgan.results.saved import Run
 from p2pgan.results.stored_privacy import audit_of
 from p2pgan.seeds import EVERYONE, stream
@@ -63,13 +64,26 @@ def examined(run: Run, nodes: list[str], data: str | None, *, accept_leak: bool)
     if accept_leak or is_built_in(run.config):
         return Finding(check, copies)
     if check is not None and copies:
-        count = f"{check.count.near} of {check.count.images} samples are nearly copies"
-        raise _refusal(run, f"this generator reproduces training images: {count}")
+        raise _copying(run, check)
     # A problem without nodes is about the images of an earlier run, which were not compared.
     unrefuted = [one for one in nearing if check is None or not one.nodes]
     if unrefuted and audits != {"no leak found"}:
         raise _refusal(run, f"this generator may copy training images: {unrefuted[0].text}")
     return Finding(check, copies)
+
+
+def _tuning_checks(run: Run, nodes: list[str], *, accept_leak: bool) -> list[CopyCheck]:
+    """Compares fine-tuned generators with the images that `personalise --data` was given.
+
+    Raises:
+        ConfigError: if a generator copies them, unless `accept_leak` is set.
+    """
+    places = (tuning_images(run, one) for one in nodes if run.kept == "personal")
+    checks = [check for place in places if place and (check := _compared(run, nodes, place))]
+    for check in checks:
+        if not accept_leak and check.finds_copying():
+            raise _copying(run, check)
+    return checks
 
 
 def _check_audits(run: Run, nodes: list[str], *, accept_leak: bool) -> set[str | None]:
@@ -109,6 +123,12 @@ def _of_all_parts(whole: Sampler, nodes: int) -> ImagesU8:
     return to_uint8(sampler.finite_images(-(-count // nodes)))
 
 
+def _copying(run: Run, check: CopyCheck) -> ConfigError:
+    near = max(check.count.near, check.rough_copies)
+    count = f"{near} of {check.count.images} samples are nearly copies"
+    return _refusal(run, f"this generator reproduces training images: {count}")
+
+
 def _refusal(run: Run, finding: str) -> ConfigError:
     return ConfigError(
         message=f"nothing was written, because {finding}",
@@ -133,11 +153,16 @@ def sampler_for_release(
         ConfigError: if a generator is known to leak, unless `accept_leak` is set.
     """
     sampler = run._user_sampler(nodes, seed, truncation)
+    checks = _tuning_checks(run, nodes, accept_leak=accept_leak)
     if is_built_in(run.config):
         _check_audits(run, nodes, accept_leak=accept_leak)
-        return sampler
-    check = examined(run, nodes, data, accept_leak=accept_leak).check
-    return replace(sampler, are_copies=check.are_copies) if check else sampler
+    elif check := examined(run, nodes, data, accept_leak=accept_leak).check:
+        checks.append(check)
+
+    def are_copies(images_KCHW: Floats) -> np.ndarray:
+        return np.asarray(np.any([one.are_copies(images_KCHW) for one in checks], 0))
+
+    return replace(sampler, are_copies=are_copies) if checks else sampler
 
 
 def sampler_for_figure(
@@ -190,6 +215,7 @@ def write_export(
     """
     chosen, say, copies = taken(run, node), run.say, None
     if not run.is_single:
+        _tuning_checks(run, [chosen.node], accept_leak=accept_leak)
         found = examined(run, [chosen.node], data, accept_leak=accept_leak)
         if found.check is not None:
             if data is None:

@@ -9,7 +9,7 @@ Shape letters: K generated images, M real ones, C H W image, D pixels.
 from dataclasses import replace
 from functools import cached_property, partial
 from itertools import chain
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 import torch
@@ -54,6 +54,21 @@ _NOISE_MIN, _NOISE_MAX = 0.15, 2
 _LEFT_OUT_MAX: Final = 1 / 3
 """The largest share of the held-out images that may pass for copies."""
 
+_SPARED: Final = 0.2
+"""Rough copies reach held-out images at most this share as often as training images. A generator
+that has merely learned from the latter prefers them far less."""
+
+
+class _Rough(NamedTuple):
+    """The samples within a plain `distance` of a real image."""
+
+    distance: float
+    chance: float
+    """The probability that chance puts them at so many training patients."""
+    training: int
+    held_out: int
+    """How many of them are nearest to each kind of image."""
+
 
 class CopyCheck:
     """Compares samples with one set of training and held-out images, in pixels."""
@@ -84,6 +99,8 @@ class CopyCheck:
 
     def finds_copying(self, *, is_suspected: bool = False) -> bool:
         """Whether the generator copies. If it `is_suspected` already, less evidence suffices."""
+        if self.rough_copies:
+            return True
         found = self._in_pixels()
         if not found.are_many:
             return False
@@ -111,25 +128,39 @@ class CopyCheck:
         )
 
     @cached_property
+    def _rough(self) -> _Rough:
+        """The samples that are nearer to a real image by plain distance than held-out ones are."""
+        tests_MCHW = thumbnails(self.data.test_images[self._tests])
+        distances_M, places_M = self._nearest(tests_MCHW)
+        distances_M = distances_M[self._are_distinct[1] & ~self._search.are_simple_M[places_M]]
+        if not len(distances_M):
+            return _Rough(0.0, 1.0, 0, 0)
+        least = float(distances_M.quantile(NEAR, interpolation="lower"))
+        samples_KCHW, count = thumbnails(self.samples), len(self._patients)
+        both = [*torch.split(self._training, 2000), tests_MCHW]
+        distances_K, places_K = nearest_neighbors(samples_KCHW, both, torch.device("cpu"))
+        others_M = self._patients.max() + 1 + torch.arange(len(tests_MCHW))
+        both_M, near_K = torch.cat([self._patients, others_M]), places_K[distances_K < least]
+        chance, own = chance_of_preference(near_K, both_M, count), int((near_K < count).sum())
+        return _Rough(least, chance, own, len(near_K) - own)
+
+    @cached_property
     def _copy_distance(self) -> float:
         """The plain distance below which a sample is a rough copy; 0 without a sign of copying.
 
         Any smooth image is nearer to the training images than real ones are, so that distance
         alone says nothing against a generator.
         """
-        tests_MCHW = thumbnails(self.data.test_images[self._tests])
-        distances_M, places_M = self._nearest(tests_MCHW)
-        distances_M = distances_M[self._are_distinct[1] & ~self._search.are_simple_M[places_M]]
-        if not len(distances_M):
-            return 0.0
-        least = float(distances_M.quantile(NEAR, interpolation="lower"))
-        samples_KCHW, count = thumbnails(self.samples), len(self._patients)
-        both = [*torch.split(self._training, 2000), tests_MCHW]
-        distances_K, places_K = nearest_neighbors(samples_KCHW, both, torch.device("cpu"))
-        others_M = self._patients.max() + 1 + torch.arange(len(tests_MCHW))
-        both_M = torch.cat([self._patients, others_M])
-        chance = chance_of_preference(places_K[distances_K < least], both_M, count)
-        return least if chance < _SIGN or self._in_pixels().are_many else 0.0
+        has_sign = self._rough.chance < _SIGN or self._in_pixels().are_many
+        return self._rough.distance if has_sign else 0.0
+
+    @property
+    def rough_copies(self) -> int:
+        """The samples that are rough copies, or 0 unless they are many and spare held-out ones."""
+        _, chance, training, held_out = self._rough
+        by_chance = training * len(self._tests) / len(self._patients)
+        is_clear = chance < FALSE_ALARM / self._sites and held_out <= _SPARED * by_chance
+        return training if is_clear and training >= _MANY * len(self.samples) else 0
 
     @cached_property
     def _copy_ratio(self) -> float:

@@ -14,12 +14,14 @@ from p2pgan.config.scorers import worded
 from p2pgan.config.training import ReplayConfig
 from p2pgan.config.values import check
 from p2pgan.data.datasets import OWN
+from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.fingerprint import digest_of
 from p2pgan.plan.private_folder import keep_private
 from p2pgan.record.rundir import to_json, withdrawn, write_text_atomic
 from p2pgan.results.saved import Run
@@ -86,10 +88,24 @@ def personalise(
             for whose, judge in judges.items()
         }
     for node, networks in personal.items():
+        if data is not None:
+            remember(run.directory.path, digest_of(networks.generator), data)
         save(replace(run, kept="personal").file(node), networks, run.model)
     document = {"scorer": run.config.scorer, "iterations": iterations, "nodes": rows}
     write_text_atomic(run.directory.path / "personal.json", to_json(worded(document)))
     return document
+
+
+def tuning_images(run: Run, node: str) -> str | None:
+    """Returns the path of the images that a node's generator was fine-tuned on, if one was given.
+
+    It is `None` too if they are no longer there.
+    """
+    place = remembered(run.directory.path, digest_of(run.checkpoint(node).generator))
+    if place and not Path(place).exists():
+        run.say("not compared with the images that it was fine-tuned on: they have moved")
+        return None
+    return place
 
 
 def _figures(scores: Scores) -> dict[str, float | None]:

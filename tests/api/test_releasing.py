@@ -106,6 +106,24 @@ def test_a_plot_shows_no_copy(copying, monkeypatch, share, rows):
     assert [copies_in(images) for images in shown.values()] == [0] * rows
 
 
+def test_a_generator_that_copies_the_images_of_its_fine_tuning_is_refused(monkeypatch):
+    others = np.random.default_rng(1).integers(256, size=(80, 1, 8, 8), dtype=np.uint8)
+    for number, image in enumerate(others):
+        folder = Path("more", ("benign", "malignant")[number % 2])
+        folder.mkdir(parents=True, exist_ok=True)
+        Image.fromarray(image[0]).save(folder / f"{number}.png")
+    done("personalise run --iterations 1 --data more")
+
+    def images(_, vector, latents, at_once):
+        copies = torch.from_numpy(to_float(others))[(1e4 * latents[:, 0]).long() % len(others)]
+        yield copies + latents[:, 1, None, None, None] / 100
+
+    monkeypatch.setattr(JointFamily, "images", images)
+    for command in ("sample run --out made", "export run --out made.safetensors"):
+        assert "reproduces training images" in refusal(f"{command} --checkpoint personal")
+    done("export run --out made.safetensors")
+
+
 def test_a_withdrawal_finds_every_kind_of_sample_and_no_other_file():
     made = [Path(f"run/made.{ending}") for ending in ("gif", "npy", "npz", "png")]
     for path in made:

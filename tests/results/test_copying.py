@@ -91,3 +91,19 @@ def test_copies_are_found_among_the_same_images(kind, share, training, held_out)
     assert check.finds_copying()
     if kind == "textures":
         assert check.are_copies(to_float(samples))[: len(copied)].all()
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_blurred_images_are_rough_copies_only_if_they_are_the_training_images(seed):
+    rng = np.random.default_rng(seed)
+    data = site("textures", rng, 200, 60)
+
+    def check(images):
+        blurred = gaussian_filter(images.astype(float), (0, 0, 2.5, 2.5))
+        samples = np.clip(blurred + rng.normal(0, 20, images.shape), 0, 255).astype("u1")
+        return CopyCheck(samples, data, rng, 300)
+
+    copying = check(data.images)
+    assert copying.rough_copies > 100
+    assert copying.finds_copying()
+    assert not check(drawn("textures", rng, 200)).finds_copying()
