@@ -51,10 +51,10 @@ def pytest_collection():
 def pretrained() -> None:
     """Skips a test that needs the pretrained networks, where they cannot be downloaded."""
     from p2pgan.errors import ConfigError
-    from p2pgan.gan.scoring import dino, resnet
+    from p2pgan.gan.scoring import dino, efficientnet, resnet
 
     try:
-        for file in (resnet.WEIGHTS, dino.WEIGHTS):
+        for file in (resnet.WEIGHTS, dino.WEIGHTS, efficientnet.WEIGHTS):
             resnet.fetched(file, "tests")
     except ConfigError as error:
         pytest.skip(f"no pretrained weights: {error}")

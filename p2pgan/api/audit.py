@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -35,9 +36,9 @@ from p2pgan.plan.fingerprint import digest_of
 from p2pgan.plan.scoring import spread_out
 from p2pgan.record import schema
 from p2pgan.record.rundir import records_of, to_json
-from p2pgan.results.audit import Auditor, MaskAuditor, Row, attack_on_discriminator
+from p2pgan.results.audit import Auditor, Describe, MaskAuditor, Row, attack_on_discriminator
 from p2pgan.results.audit_answers import answers, missed_text
-from p2pgan.results.audited_joint import JointAuditor, has_restarted
+from p2pgan.results.audited_joint import JointAuditor, critic_features, has_restarted
 from p2pgan.results.audited_sites import Subject, audited_sites
 from p2pgan.results.copying import is_doubtful
 from p2pgan.results.evaluation import Worth, known_classes
@@ -210,14 +211,16 @@ def _checked(
     parts = sum(len(site.sampler.generators) for site in subject.sites)
     each = evaluation.samples or max(_SAMPLES_MIN, min(_SAMPLES, _SAMPLES_MAX // parts))
     mixed = _of_all_classes(whole, max(2 * _SHOWN, each // 4))
-    rows, closest = [], []
+    is_joint, rows, closest = evaluation.run.model.kind.is_joint, [], []
+    as_critic = partial(critic_features, evaluation.run.config) if is_joint else None
     for site in subject.sites:
         count = each * len(site.sampler.generators)
         auditor = Auditor(site.sampler, site.data, scorer, count, mixed, len(subject.sites))
         of_masks = None
         if evaluation.run.config.mask_labels:
             of_masks = MaskAuditor(site.sampler, site.data, scorer, count, len(subject.sites))
-        rows.append({"name": site.name, **_findings(auditor, site.data, subject.classes, of_masks)})
+        findings = _findings(auditor, site.data, subject.classes, of_masks, as_critic)
+        rows.append({"name": site.name, **findings})
         closest.append(auditor.closest(_SHOWN))
     pairs = closest[rows.index(min(rows, key=_severity))]
     shown = mixed[np.linspace(0, len(mixed) - 1, 2 * _SHOWN, dtype=int)]
@@ -233,7 +236,11 @@ def _of_all_classes(sampler: Sampler, count: int) -> ImagesU8:
 
 
 def _findings(
-    auditor: Auditor, data: Dataset, classes: tuple[str, ...], of_masks: MaskAuditor | None = None
+    auditor: Auditor,
+    data: Dataset,
+    classes: tuple[str, ...],
+    of_masks: MaskAuditor | None = None,
+    as_critic: Describe | None = None,
 ) -> Row:
     """Returns one site's outcome, with the reason if it is inconclusive, and the measurements.
 
@@ -242,6 +249,8 @@ def _findings(
     """
     copies = {space: _copies_row(auditor, space, one) for space, one in auditor.copies().items()}
     attacks = [_row(*one) for one in auditor.attacks_on_samples()]
+    if as_critic is not None:
+        attacks += [_row(*one) for one in auditor.attacks_in(as_critic)]
     planted, controls = auditor.copy_power(), attacks[0]["controls"]
     power = {
         "copies": asdict(planted),

@@ -8,7 +8,7 @@ Shape letters: K generated images, M real ones, F features, D pixels.
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
@@ -31,7 +31,14 @@ from p2pgan.gan.scoring.copies import (
     chance_of_preference,
     feature_ratios,
 )
-from p2pgan.gan.scoring.leaks import Attack, CopyPower, MembershipPower, thumbnails
+from p2pgan.gan.scoring.leaks import (
+    Attack,
+    CopyPower,
+    MembershipPower,
+    by_gaussian,
+    by_nearest_sample,
+    thumbnails,
+)
 from p2pgan.gan.scoring.quality import Manifold, precision_recall
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import activations
@@ -54,6 +61,17 @@ Row = dict[str, Any]
 
 Attacks = tuple[Attack, Attack]
 """The result of an attack, and its result with a planted leak."""
+
+Describe = Callable[[ImagesU8], Tensor]
+"""Returns the features `(M, F)` of some images."""
+
+_IN_CRITIC: Final = {
+    "the nearest sample, in the second critic's features": by_nearest_sample,
+    "the samples' Gaussian, in the second critic's features": by_gaussian,
+}
+
+_SEEN_BY_CRITIC: Final = 200
+"""The most training or held-out images that the second critic's slow network describes."""
 
 _DESCRIBED, _CALIBRATING = 1000, 1500
 """The most images that get features, and that show which ratios occur by chance."""
@@ -255,6 +273,24 @@ class Auditor(CopyCheck):
         planted_KF = self._described_as(leaked[: math.ceil(_PLANTED_SHARE * len(samples_KF))])
         features = training_MF[: len(members)], tests_MF[: len(tests)], samples_KF, planted_KF
         yield "the nearest sample, in features", *attacks(*features)
+
+    def attacks_in(self, describe: Describe) -> Iterator[tuple[str, Attack, Attack]]:
+        """Runs two attacks in the second critic's features, and yields as `attacks_on_samples`."""
+        (_, is_member), (_, is_control) = self._attacked
+        members = self._firsts[: len(is_member)][is_member.numpy()][:_SEEN_BY_CRITIC]
+        tests = self._tests[is_control.numpy()][:_SEEN_BY_CRITIC]
+        real = np.concatenate([self.data.images[members], self.data.test_images[tests]])
+        samples = self.samples[: min(self._count, 2 * _SEEN_BY_CRITIC)]
+        leaked = self._telling(math.ceil(_PLANTED_SHARE * len(samples)))
+        features = describe(np.concatenate([real, samples, leaked]))
+        real_MF, with_leak_KF = features[: len(real)], features[len(real) :]
+
+        def attack(score: Callable[[Tensor, Tensor], Tensor], known_KF: Tensor) -> Attack:
+            scores_M = score(real_MF, known_KF)
+            return Attack.of(scores_M[: len(members)], scores_M[len(members) :], self._sites)
+
+        for name, score in _IN_CRITIC.items():
+            yield name, attack(score, with_leak_KF[: len(samples)]), attack(score, with_leak_KF)
 
 
 def attack_on_discriminator(

@@ -16,6 +16,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.small_classes import patients_by_class
 from p2pgan.gan.hardware import arithmetic
+from p2pgan.gan.joint import critic
 from p2pgan.gan.joint.examples import Described
 from p2pgan.gan.joint.family import JointFamily
 from p2pgan.gan.joint.masks import segmented, with_masks
@@ -23,6 +24,7 @@ from p2pgan.gan.joint.networks import JointGenerator
 from p2pgan.gan.joint.site_table import SiteTable
 from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.sampler import Sampler
+from p2pgan.gan.scoring import dino, resnet
 from p2pgan.gan.scoring.leaks import Attack
 from p2pgan.gan.sites.family import SiteImages
 from p2pgan.gan.sites.groups import SIZE_UNIT
@@ -71,6 +73,19 @@ def has_restarted(sampler: Sampler) -> bool:
     """Returns whether a site that `sampler` makes has started afresh, or with other images."""
     site_tables = (SiteTable.of(one, sampler.model.sites) for one in sampler.generators.values())
     return any(site_table.editions_S[[*site_table.clocks()]].any() for site_table in site_tables)
+
+
+def critic_features(config: RunConfig, images: ImagesU8) -> Tensor:
+    """Returns each image's last class token, beside the mean of its patch tokens at each tap."""
+    weights = resnet.fetched(dino.WEIGHTS, "audit")
+    network, features = critic.frozen_dino(weights, torch.device("cpu"), config.train.precision), []
+    for piece in np.split(images, range(_AT_ONCE, len(images), _AT_ONCE)):
+        seen = functional.interpolate(
+            torch.from_numpy(to_float(piece)), critic.SIDE, mode="bicubic"
+        )
+        taps = network(seen)
+        features.append(torch.cat([taps[-1][:, 0], *(one[:, 1:].mean(1) for one in taps)], 1))
+    return torch.cat(features).double()
 
 
 class JointAuditor:

@@ -30,7 +30,7 @@ def report(tmp_path_factory):
         y = np.array([0] * 70 + [1] * rare)
         np.savez(folder / name, x_test=x[:30], y_test=y[:30], x_train=x[30:], y_train=y[30:])
     sources = Sources({}, None, SETTINGS, {}).with_sites([folder / "a.npz", folder / "b.npz"])
-    start = plan_run(Request.of(sources, "lockstep"), print)
+    start = plan_run(Request.of(sources, "lockstep"), print, print)
     run = saved.Run.open(simulated(start, folder / "run", None, False).directory.path)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Worth, "of", lambda *_: None)  # its classifiers are slow
@@ -57,5 +57,7 @@ def test_the_attacks_on_an_untrained_prior_and_discriminator_find_only_planted_l
     (on_prior,) = [row for row in document["sites"][1]["attacks"] if "prior" in row["attack"]]
     (on_heads,) = document["discriminator"]
     assert on_prior["outcome"] == on_heads["outcome"] == "no leak found"
+    of_critic = [row for row in document["sites"][1]["attacks"] if "critic" in row["attack"]]
+    assert [(row["controls"], row["outcome"] == "leak") for row in of_critic] == [(30, False)] * 2
     assert "discriminator" in document["answers"]["left"]
     assert any("rounded number" in row["what"] for row in document["left"])

@@ -342,3 +342,24 @@ def test_classifiers_learn_from_a_site_from_samples_and_from_both(monkeypatch):
     own, everywhere = worth.accuracies(site)
     assert own == {"own images": (4, 2), "samples": (50, 2), "both": (54, 2)}
     assert everywhere == {"own images": (4, 18), "samples": (50, 18), "both": (54, 18)}
+
+
+def test_attacks_in_the_critics_features_find_copies_and_planted_leaks_but_nothing_else():
+    rng = np.random.default_rng(0)
+    training, tests, fresh = np.split(
+        rng.integers(256, size=(400, 1, 16, 16), dtype="u1"), [60, 100]
+    )
+
+    def outcomes(samples):
+        checked = auditor(samples, images=training, test_images=tests)
+        found = checked.attacks_in(lambda x: torch.from_numpy(x).flatten(1).double())
+        return [one.outcome(planted) for _, one, planted in found]
+
+    assert outcomes(fresh) == ["no leak found"] * 2
+    assert outcomes(noisy(training)) == ["leak"] * 2
+
+
+def test_attacks_in_the_critics_features_are_inconclusive_among_blank_images():
+    blank = auditor(images=np.zeros_like(TRAINING), test_images=np.zeros_like(TESTS))
+    found = blank.attacks_in(lambda x: torch.from_numpy(x).flatten(1).double())
+    assert [one.outcome(planted) for _, one, planted in found] == ["inconclusive"] * 2

@@ -1,6 +1,6 @@
 """Measures what a generator leaks: copies of training images, and membership in the training set.
 
-Shape letters: K query images, M images that are searched, V flips and shifts, D pixels.
+Shape letters: K query images, M images that are searched, F features.
 """
 
 import math
@@ -99,6 +99,42 @@ class Attack(NamedTuple):
         if planted is None or not planted.succeeds or self.controls < CONTROLS_MIN:
             return "inconclusive"
         return "no leak found"
+
+
+# --------------------------------------------------------------------------------------------------
+# Scores of membership that allow for how usual an image is.
+#
+# A usual image is near to the samples of any generator. Each score therefore compares with the
+# other real images. It treats training and held-out images alike, so only a generator that has seen
+# some of them can set those apart.
+
+_RIDGE: Final = 0.1
+"""What is added to each variance of a Gaussian, as a share of their mean."""
+
+_NEIGHBORS: Final = 3
+
+
+def by_nearest_sample(real_KF: Tensor, samples_MF: Tensor) -> Tensor:
+    """Returns how much nearer each image is to a sample than to its nearest real images."""
+    nearest = torch.cdist(real_KF, real_KF).sort().values[:, : 1 + _NEIGHBORS]
+    return nearest.mean(1) / (torch.cdist(real_KF, samples_MF).amin(1) + 1e-9)
+
+
+def by_gaussian(real_KF: Tensor, samples_MF: Tensor) -> Tensor:
+    """Returns how much nearer each image is to the samples' Gaussian than to that of the others."""
+    leverage_K = _leverage(real_KF, real_KF)
+    left_out_K = leverage_K / (1 - leverage_K)  # by the formula of Sherman and Morrison
+    return left_out_K / (_leverage(real_KF, samples_MF) + 1e-9)
+
+
+def _leverage(asked_KF: Tensor, fitted_MF: Tensor) -> Tensor:
+    """Returns the squared Mahalanobis distances from the Gaussian of `fitted_MF`, divided by M."""
+    center_F = fitted_MF.mean(0)
+    scatter = (fitted_MF - center_F).T @ (fitted_MF - center_F)
+    scatter.diagonal().add_(_RIDGE * scatter.diagonal().mean() + 1e-9)
+    offsets_FK = (asked_KF - center_F).T
+    solved_FK: Tensor = torch.linalg.solve(scatter, offsets_FK)
+    return (solved_FK * offsets_FK).sum(0)
 
 
 # --------------------------------------------------------------------------------------------------

@@ -15,6 +15,8 @@ from p2pgan.gan.scoring.leaks import (
     CopyPower,
     Estimate,
     MembershipPower,
+    by_gaussian,
+    by_nearest_sample,
     thumbnails,
 )
 
@@ -135,3 +137,41 @@ def test_each_alteration_must_be_found_and_more_patients_help_only_with_near_cop
     assert enough.least_leak["blur"] == pytest.approx(LEAK_MAX, rel=0.1)
     blind = CopyPower.of({"warp": torch.tensor([0.9])}, rule(40), FALSE_ALARM)
     assert (blind.least_leak, blind.more_patients) == ({"warp": 1}, None)
+
+
+def shaped(rng, count, features=48):
+    """Returns features of unequal spread, some images of which are far more usual than others."""
+    spreads = rng.lognormal(0, 0.5, (count, 1)) * np.geomspace(3, 0.3, features)
+    return torch.from_numpy(spreads * rng.standard_normal((count, features)))
+
+
+def attack_by(score, real, samples):
+    return Attack.of(*score(real, samples).split([120, 40]))
+
+
+@pytest.mark.parametrize("score", [by_gaussian, by_nearest_sample])
+def test_calibrated_attacks_guess_blindly_at_any_generator_that_never_saw_the_images(score):
+    found = []
+    for rng in map(np.random.default_rng, range(60)):
+        templates = shaped(rng, rng.choice([1, 5, 200]))
+        samples = rng.uniform(0.2, 2) * templates[rng.choice(len(templates), 200)] + rng.normal()
+        found.append(attack_by(score, shaped(rng, 160), samples))
+    assert not any(one.succeeds for one in found)
+    assert np.mean([one.auc.value for one in found]) == pytest.approx(0.5, abs=0.02)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_gaussian_finds_a_generator_that_has_only_the_images_mean_and_covariance(seed):
+    rng = np.random.default_rng(seed)
+    real = shaped(rng, 160)
+    mean, covariance = real[:120].mean(0).numpy(), real[:120].T.cov().numpy()
+    samples = torch.from_numpy(rng.multivariate_normal(mean, covariance, 500))
+    assert attack_by(by_gaussian, real, samples).succeeds
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_nearest_sample_finds_rough_copies_of_unusual_images_too(seed):
+    rng = np.random.default_rng(seed)
+    real = shaped(rng, 160)
+    samples = torch.cat([shaped(rng, 200), real[:60] + 0.1 * shaped(rng, 60)])
+    assert attack_by(by_nearest_sample, real, samples).hits.value > 0.4
