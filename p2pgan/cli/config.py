@@ -53,8 +53,9 @@ def config(
     ] = False,
     data: DataOption = None,
     clock: Annotated[
-        Literal["lockstep", "virtual"], typer.Option(help="As for `simulate`.")
-    ] = "lockstep",
+        Literal["lockstep", "virtual"] | None,
+        typer.Option(help="As for `simulate`.  [default: lockstep]"),
+    ] = None,
     command: Annotated[
         _Command | None,
         typer.Option("--for", help="The command whose settings to show.  [default: simulate]"),
@@ -74,7 +75,9 @@ def config(
     if len(chosen := [form for form, is_chosen in forms.items() if is_chosen]) > 1:
         raise ConfigError(message=f"{' and '.join(chosen)} cannot be combined", at="p2pgan config")
     shown = described_settings() if word is None else _matching(word)
-    changed, reasons = _of_new_run(sources, data or [], command or _Command.simulate, clock)
+    changed, reasons = _of_new_run(
+        sources, data or [], command or _Command.simulate, clock or "lockstep"
+    )
     shown = [
         replace(one, value=changed.get(one.key, one.default), reason=reasons.get(one.key, ""))
         for one in shown

@@ -40,7 +40,7 @@ def test_every_command_has_a_section_with_all_its_options():
     sections = dict(section.split("\n", 1) for section in page.split("\n## "))
     for name, command in tool.commands(typer.main.get_command(app)):
         text = sections[f"`{name}`"].replace("the run options", sections["Run options"])
-        options = {option for p in command.params for option in p.opts if option[0] == "-"}
+        options = {option for p in tool._shown(command) for option in p.opts if option[0] == "-"}
         assert options <= set(re.findall(r"[\w-]+", text)), name
     assert "\x1b" not in page
 
