@@ -125,6 +125,8 @@ def worded(problems: Iterable[Problem]) -> list[Problem]:
     once: dict[object, Problem] = {}
     for (code, text, remedy), named in nodes.items():
         kind = kind_of(code)
+        if any(node.isdecimal() and text.startswith(f"`{node}` ") for node in named):
+            text = f"node {text}"  # or it would read as a count
         problem = Problem(
             code=code,
             nodes=sorted(named, key=natural),

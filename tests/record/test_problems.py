@@ -82,3 +82,9 @@ def test_each_problem_is_told_once_with_its_nodes_and_remedy_and_the_worst_first
         "first",
         "second; wait",
     ]
+
+
+def test_no_problem_begins_with_a_number_that_reads_as_a_count():
+    problems = [Problem(code="left_early", nodes=[one], text=f"`{one}` was absent") for one in "2b"]
+    texts = [problem.text for problem in worded(worded(problems))]
+    assert texts == ["node `2` was absent", "`b` was absent"]
