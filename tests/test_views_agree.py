@@ -61,6 +61,8 @@ def assert_views_agree(run, ending):
     assert (opened.outcome, opened.summary["iterations"]) == (outcome, summary.iterations)
     assert watched.advice() == summary.advice
     assert seen.spent_s == summary.spent_s
+    early = {node.node for node in summary.nodes if node.stopped not in (None, "finished")}
+    assert {*seen.troubles.get("stopped", ())} <= early
     assert seen.traffic == traffic_text(summary.payload_bytes, len(summary.workers))
     figures = [duration_text(summary.spent_s)]
     figures += [bytes_text(summary.payload_bytes)] if summary.payload_bytes else []

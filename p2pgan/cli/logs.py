@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -172,4 +172,5 @@ _TOPICS: Final[Mapping[str, Sequence[Callable[..., None]]]] = {
 for topic, commands in _TOPICS.items():
     for command in commands:
         takes_id = command in (details.node, details.path)
-        app.command(rich_help_panel=topic, **({"cls": RunAndId} if takes_id else {}))(command)
+        own: dict[str, Any] = {"cls": RunAndId} if takes_id else {}
+        app.command(rich_help_panel=topic, **own)(command)

@@ -97,13 +97,12 @@ def test_a_generator_that_copies_is_refused_and_its_accepted_samples_hold_no_cop
     assert "nearly all" in refusal("sample run --out none --accept-leak")
 
 
-@pytest.mark.parametrize(("share", "rows"), [(0.0, 1), (0.03, 1), (0.8, 0)])
-def test_a_plot_shows_no_copy(copying, monkeypatch, share, rows):
-    copying(share)
-    monkeypatch.setattr("p2pgan.api.run.PLOTTED_SAMPLES", 200)
+def test_a_plot_shows_no_copy(copying, monkeypatch):
+    copying(0.5)
     monkeypatch.setattr("p2pgan.api.figures.run_figure", lambda summary, images: images)
-    shown = p2pgan.open("run").plot()
-    assert [copies_in(images) for images in shown.values()] == [0] * rows
+    assert p2pgan.open("run").plot() == {}
+    monkeypatch.setattr("p2pgan.results.copying.CopyCheck.finds_copying", lambda *_, **__: False)
+    assert [copies_in(images) for images in p2pgan.open("run").plot().values()] == [0]
 
 
 def test_a_generator_that_copies_the_images_of_its_fine_tuning_is_refused(monkeypatch):

@@ -181,7 +181,8 @@ class _Look:
     @cached_property
     def _left(self) -> Mask:
         """A boolean mask of the nodes that were stopped, while others went on or finished."""
-        stopped = self._are("stopped") & ~self._stops["is_finished"]
+        is_logged = self._stops["record"] >= 0  # of other nodes, the reason is unknown
+        stopped = self._are("stopped") & is_logged & ~self._stops["is_finished"]
         has_others = self._at_work.any() or self._stops["is_finished"].any()
         left: Mask = stopped & (has_others and not self._duration_s)
         return left

@@ -296,7 +296,7 @@ class Timeline:
 
     def _add(self, record: Record, drop: Drop | None) -> None:
         at_s = self._clock.at_s(record)
-        if at_s <= self.end_s:
+        if at_s <= self.end_s or record.kind == "run_outcome":  # the history does not time it
             # Keep times strictly increasing, so that a moment identifies its records exactly.
             at_s = self.end_s + max(math.ulp(self.end_s), TICK_S)
         self.end_s = at_s

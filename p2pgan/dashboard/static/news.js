@@ -1,6 +1,6 @@
 /** The news feed, latest first. Each line links to its moment. */
 
-import { byId, element } from "./dom.js";
+import { byId, coded, element } from "./dom.js";
 import { stateOf, time } from "./words.js";
 
 const MARKS = { warning: "!", news: "•", progress: "·" };
@@ -19,7 +19,7 @@ export function item(group, { seek, choose, nameOf }) {
   const said = element("span", { class: "text" });
   if (weight === "warning") said.append(element("span", { class: "unseen" }, "Warning: "));
   if (choose) said.append(...names(group, choose, nameOf));
-  said.append((choose && predicate) || text);
+  said.append(...coded((choose && predicate) || text));
   return element("li", { class: weight }, moment, mark, said);
 }
 

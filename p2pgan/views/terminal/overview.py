@@ -9,7 +9,6 @@ from contextlib import suppress
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import (
     DINO,
     EFFICIENTNET,
@@ -21,11 +20,12 @@ from p2pgan.config.scorers import (
     shown_metrics,
     titles_of,
 )
-from p2pgan.config.sites import dataset_text, names_by_node
+from p2pgan.config.sites import names_by_node
 from p2pgan.record.comparable import plus_minus
 from p2pgan.record.problems import outcome_lines, time_text, traffic_text
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
+from p2pgan.views.algorithms import in_words
 from p2pgan.views.diagnosis.findings import Diagnosis
 from p2pgan.views.summary import NodeSummary, RunSummary
 from p2pgan.views.terminal.result import Result, coverage_text, details
@@ -157,11 +157,7 @@ def _labeled(label: str, text: str) -> list[str]:
 def _settings(settings: Mapping[str, Any]) -> str:
     """Formats the known settings, such as `gossip on digits (iid), seed 0`."""
     forms = {"algorithm": "{}", "dataset": " on {}", "partition": " ({})", "seed": ", seed {}"}
-    if "partition" in settings:
-        spread = partition_of(settings.get("dataset"), settings["partition"])
-        settings = {**settings, "partition": spread}
-    if "dataset" in settings:
-        settings = {**settings, "dataset": dataset_text(settings["dataset"])}
+    settings = in_words(settings)
     parts = [form.format(settings[name]) for name, form in forms.items() if name in settings]
     return "".join(parts).lstrip(" ,")
 

@@ -218,6 +218,13 @@ def test_a_run_that_has_logged_nothing_yet_is_starting(run):
     assert (glance(watched, None).title, watched.settings()["algorithm"]) == ("Starting", "gosgd")
 
 
+def test_a_coordinator_that_logs_no_stop_has_finished_with_its_workers(run):
+    begin(run, "", algorithm="fl-gan")
+    run.write("a", schema.PeerJoined(peer="coordinator"), 1)
+    stop(run, "ab", 2)
+    assert (look(run).troubles, look(run).finished) == ({}, ["a", "b", "coordinator"])
+
+
 def test_a_node_that_was_stopped_is_named_and_does_not_hold_the_progress_back(run):
     run.directory.events.unlink()
     run.directory.run_toml.write_text("iterations = 90")
