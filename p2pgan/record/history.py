@@ -39,7 +39,8 @@ _SERIES_MAX: Final = 100
 """The most scores kept per node for the trend. Above it, every second score is dropped."""
 
 PAUSE_S: Final = 60.0
-"""If all logs are silent for longer than this before a start, the run was paused."""
+"""If all logs are silent for longer than this before a start, the run was paused, although
+some nodes have logged no stop."""
 
 _BEFORE_START: Final = frozenset({"run_started", "checkpoint_restored", "node_started"})
 
@@ -140,7 +141,8 @@ class RunHistory:
             return
         passed_s = (record.wall - (self._worked or record.wall)).total_seconds()
         if passed_s >= 0:  # else a clock is behind
-            is_pause = record.kind in _BEFORE_START and passed_s > PAUSE_S and bool(self.ends)
+            was_over = passed_s > PAUSE_S or all(self.ends.values())
+            is_pause = record.kind in _BEFORE_START and bool(self.ends) and was_over
             self.spent_s, self._worked = self.spent_s + passed_s * (not is_pause), record.wall
 
     def _add_scores(self, node: str, body: Scores, time_s: float) -> None:

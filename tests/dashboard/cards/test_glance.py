@@ -139,6 +139,13 @@ def test_daemons_resumed_after_a_kill_are_not_stuck_and_the_pause_is_not_spent(d
     assert look(daemons, 5).spent_s == pytest.approx(5)
 
 
+def test_a_short_pause_after_all_nodes_have_stopped_is_not_spent(daemons):
+    stop(daemons, "ab", 10)
+    daemons.write("a", schema.NodeStarted(), 40)
+    train(daemons, "a", 3, 42, 90)
+    assert RunHistory.of(daemons.directory).spent_s == 12
+
+
 @pytest.mark.slow
 def test_the_curve_leaves_out_hostile_nodes_as_the_strip_does(daemons):
     daemons.write("b", schema.FaultInjected(fault="attack"), 7)

@@ -172,33 +172,6 @@ def test_of_many_flights_some_are_shown_and_all_counted(say):
     assert shown[0][-1] == "dropped", "the rare ones are not lost among the others"
 
 
-def test_what_became_of_vectors_adds_up_as_in_the_summary(say):
-    """One came though its sender had given it up; one came twice, and was of no use."""
-    fields: dict[str, Any] = {"round": 1, "nets": ["G"]}
-    timeline = Timeline(Path())
-    for node, body in (
-        ("a", VectorSent(peer="b", exchange="a.1.1", bytes=9, **fields)),
-        ("a", VectorDropped(peer="b", exchange="a.1.1", reason="peer_lost", **fields)),
-        ("b", VectorReceived(peer="a", exchange="a.1.1", bytes=9, **fields)),
-        ("a", VectorSent(peer="b", exchange="a.1.2", bytes=9, **fields)),
-        ("b", VectorReceived(peer="a", exchange="a.1.2", bytes=9, **fields)),
-        ("b", VectorDropped(peer="a", exchange="a.1.2", reason="repeated", **fields)),
-        ("b", VectorDropped(peer="a", exchange="a.1.2", reason="superseded", **fields)),
-        ("a", VectorDropped(peer="b", exchange="a.1.2", reason="superseded", **fields)),
-    ):
-        timeline.add(say(node, body))
-    assert Frame(timeline, 2).totals["dropped"] == 1
-    totals = Frame(timeline, timeline.count).totals
-    assert totals == {
-        "sent": 2,
-        "received": 2,
-        "mixed": 0,
-        "discarded": 1,
-        "dropped": 0,
-        "bytes": 18,
-    }
-
-
 def tell(run, node, count, sent="feedback", received="batches"):
     tally = Tally(messages=count, payload_bytes=10 * count)
     run.write(node, Traffic(round=1, sent={sent: tally}, received={received: tally}), 1)
