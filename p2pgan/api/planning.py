@@ -31,7 +31,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.group_file import is_group, listed_in
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
-from p2pgan.plan.defaults import ONE_MACHINE, is_built_in, with_settings
+from p2pgan.plan.defaults import is_built_in, on_one_machine, with_settings
 from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import unheard
 from p2pgan.plan.known_failures import failure_warning
@@ -190,8 +190,8 @@ def choose_settings(request: Request, say: Say) -> Resolved:
         chosen.override(
             overlay_properties(chosen.config, request.given, say), "the overlay states it"
         )
-    if request.clock == "daemons" and not daemon and config.membership.preset == "auto":
-        chosen.override(ONE_MACHINE, "all nodes are on this machine")
+    if request.clock == "daemons" and not daemon:
+        chosen.override(on_one_machine(config), "all nodes are on this machine")
     return chosen
 
 

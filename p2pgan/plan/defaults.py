@@ -58,9 +58,6 @@ SINGLE: Final = {"train.beta1": 0.9, "score.samples": 10_000}
 """The defaults for a single (non-GAN) network."""
 
 
-ONE_MACHINE: Final = {"membership.preset": "local"}
-"""The failure detection of daemons that all run on this machine."""
-
 SAMPLED_NODES: Final = 32
 """Nodes that save samples: as many as the dashboard shows."""
 
@@ -211,6 +208,11 @@ def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
     fields = msgspec.structs.asdict(config).items()
     kept = {name: one for name, one in fields if isinstance(one, Table) and name not in changes}
     return config_from(merge(to_tables(config) | kept, changes), at="defaults")
+
+
+def on_one_machine(config: RunConfig) -> dict[str, str]:
+    """Returns the failure detection for daemons on one machine, unless a preset was chosen."""
+    return {"membership.preset": "local"} if config.membership.preset == "auto" else {}
 
 
 def is_built_in(config: RunConfig) -> bool:

@@ -9,7 +9,7 @@ import torch
 from safetensors.torch import load_file
 
 import p2pgan
-from p2pgan.api.planning import Request, plan_run
+from p2pgan.api.planning import Request, Start, choose_settings, prepared
 from p2pgan.api.sources import Sources
 from p2pgan.api.starting import simulated
 from p2pgan.errors import CheckpointError
@@ -39,7 +39,8 @@ def sites(tmp_path_factory):
 
 def trained(sites, out, *more, watch=lambda simulation: None):
     sources = Sources({}, None, (*SETTINGS, *more), {}).with_sites(sites)
-    start = plan_run(Request.of(sources, "lockstep"), print)
+    config = choose_settings(Request.of(sources, "lockstep"), print).config
+    start = Start(prepared(config, "lockstep"), "lockstep")
     return saved.Run.open(simulated(start, out, None, False, watch=watch).directory.path)
 
 

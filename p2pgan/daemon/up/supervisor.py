@@ -25,6 +25,7 @@ from p2pgan.errors import P2PGanError, RecordError, TransportError
 from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
+from p2pgan.plan.defaults import on_one_machine, with_settings
 from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.placement import spread_lines
 from p2pgan.plan.prepare import prepare, prepare_all
@@ -243,7 +244,10 @@ def _begun(
 
     The sockets that reserve the ports are appended to `held`; the caller must close them.
     """
-    plan = config if isinstance(config, Experiment) else prepare_all(config, data_dir)
+    if isinstance(config, Experiment):
+        plan = config
+    else:
+        plan = prepare_all(with_settings(config, on_one_machine(config)), data_dir)
     check_algorithm(plan)
     overlay = whole_overlay(plan)
     sockets, ports = reserve_ports(len(overlay.nodes))
