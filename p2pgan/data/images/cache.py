@@ -188,9 +188,10 @@ def forget_deleted(store: Path) -> None:
         if place and not (os.path.exists(place) or archive_of(place)):
             shutil.rmtree(folder, ignore_errors=True)
         elif source is None or not source.is_whole():
-            for pattern in (f"*{SUFFIX}", "*.facts", "*.values"):
-                for path in folder.glob(pattern):
-                    path.unlink(missing_ok=True)
+            with suppress(FileNotFoundError):  # another process is deleting the whole folder
+                for pattern in (f"*{SUFFIX}", "*.facts", "*.values"):
+                    for path in folder.glob(pattern):
+                        path.unlink(missing_ok=True)
 
 
 def save(path: Path, record: object) -> None:

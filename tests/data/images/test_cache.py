@@ -1,6 +1,9 @@
 """Fitted images that are kept: read once, private, never believed when damaged."""
 
+import os
+import random
 import stat
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -15,7 +18,9 @@ from p2pgan.data.images.cache import (
     FileEntry,
     PageEntry,
     digest_of,
+    forget_deleted,
     forget_withdrawn,
+    private_folder,
     shape_name,
     write_cache,
 )
@@ -212,3 +217,24 @@ def test_every_rule_that_changes_the_pixels_has_a_cache_of_its_own():
         own = shape_name(Rules(**{name: value}), (1, 8, 8))
         assert own not in names, name
         names.add(own)
+
+
+def test_two_processes_may_forget_the_same_images_side_by_side(tmp_path, monkeypatch):
+    """As nodes that start together do: the other deletes between any of our looks."""
+    rng, steps = random.Random(0), []
+
+    def preempted(look, *arguments, **named):
+        if steps and rng.random() < 0.25:
+            steps.pop(0)()
+        return look(*arguments, **named)
+
+    for name in ("stat", "scandir"):
+        monkeypatch.setattr(os, name, partial(preempted, getattr(os, name)))
+    for number in range(50):
+        store = tmp_path / str(number)
+        folder = private_folder(store, tmp_path / "deleted")
+        (folder / "source").unlink()  # the other has begun
+        steps[:] = [folder.rmdir]
+        forget_deleted(store)
+        steps.clear()
+        assert not [*store.glob("*/*")]
