@@ -1,52 +1,34 @@
-"""Judges generated images by a network that no training step uses: the whole DINOv2-small.
+"""Judges generated images by a network that no training step uses: EfficientNet-B0.
 
-The *distance* is the Fréchet distance between the class tokens of real and generated images, seen
-at 112 pixels. Images are uint8 arrays `(N, C, H, W)`.
+The *distance* is the Fréchet distance between all its 1,280 features of real and generated images.
+Images are uint8 arrays `(N, C, H, W)`.
 """
 
 from typing import NamedTuple
 
 import numpy as np
 import torch
-from safetensors.torch import load_file
 from sklearn.linear_model import LogisticRegression
-from torch import Tensor, nn
-from torch.nn import functional
+from torch import Tensor
 
-from p2pgan.gan.scoring import dino, resnet
+from p2pgan.gan.scoring import efficientnet, resnet
 
 IMAGES = 800
 """The number of real and of generated images that are compared."""
 
-SIDE, PATCH, BLOCKS = 112, 14, 12
 
-
-class ClassTokens(dino.DinoFeatures):
-    """The scorer's network with all its blocks, which returns each image's class token."""
+class AllFeatures:
+    """The default scorer's network, without its projection to a few features."""
 
     def __init__(self) -> None:
-        nn.Module.__init__(self)
-        for name, tensor in load_file(resnet.fetched(dino.WEIGHTS, "the judge")).items():
-            self.register_buffer(name.replace(".", "/"), tensor)
-        positions = self.get_buffer("embeddings/position_embeddings")
-        trained = round((positions.shape[1] - 1) ** 0.5)
-        grid = positions[:, 1:].mT.unflatten(2, (trained, trained))
-        self.places = functional.interpolate(grid, SIDE // PATCH, mode="bicubic")
-        self.token = self.get_buffer("embeddings/cls_token") + positions[:, :1]
+        weights = resnet.fetched(efficientnet.WEIGHTS, "the judge")
+        self._network = efficientnet.EfficientNetFeatures(weights, np.random.default_rng(0))
+        self._network.mixing_MF = torch.eye(len(self._network.mixing_MF))
 
     @torch.no_grad()
     def of(self, images: np.ndarray) -> Tensor:
         batches = (torch.from_numpy(images) / 127.5 - 1).split(40)
-        return torch.cat([*map(self._of_batch, batches)]).double()
-
-    def _of_batch(self, images: Tensor) -> Tensor:
-        seen = resnet.normalised(functional.interpolate(images, SIDE, mode="bicubic"))
-        projection = self._of("embeddings/patch_embeddings/projection")
-        patches = functional.conv2d(seen, *projection, stride=PATCH) + self.places
-        tokens = torch.cat([self.token.expand(len(seen), -1, -1), patches.flatten(2).mT], 1)
-        for block in range(BLOCKS):
-            tokens = self._block(tokens, f"encoder/layer/{block}")
-        return functional.layer_norm(tokens[:, 0], tokens.shape[2:], *self._of("layernorm"), 1e-6)
+        return torch.cat([self._network(batch)[1] for batch in batches]).double()
 
 
 def frechet_distance(one: Tensor, other: Tensor) -> float:
@@ -70,7 +52,7 @@ class Judge:
     """Compares samples with real images that no site holds."""
 
     def __init__(self, images: np.ndarray, labels: np.ndarray) -> None:
-        self._network, self._labels = ClassTokens(), labels[:IMAGES]
+        self._network, self._labels = AllFeatures(), labels[:IMAGES]
         self._latest: tuple[np.ndarray, np.ndarray] | None = None
         self._real = torch.from_numpy(self.features(images)[:IMAGES])
         self._classifier = LogisticRegression(max_iter=300).fit(self._real.numpy(), self._labels)
