@@ -23,24 +23,25 @@ from p2pgan.gan.joint.transport import Moments, Transport
 from p2pgan.gan.scoring.dino import Dino
 from p2pgan.pixels import to_float
 
-SIDE: Final = 84
+SIDE: Final = 70
 """The side in pixels at which DINOv2 sees an image of any size."""
 
 TAPS: Final = (2, 5, 8, 11)
 """The blocks whose patch tokens are compared. Of the last two, the class tokens are as well."""
 
-START: Final = 3072
+START: Final = 9216
 """The critic begins when the generator's iterations times the batch reach this number. Before that
 the other losses teach more in the same time."""
 
-SLOWDOWN: Final = 1.9
+SLOWDOWN: Final = 1.7
 """About how many times as long an iteration takes with the critic, on a CPU."""
 
-_PART: Final = 1 / 3
+_PART: Final = 0.5
 """The share of each batch that the critic sees."""
 
-_STRENGTH: Final = 1.0
-"""The size of the critic's gradient on an image, in units of the other losses' gradient."""
+_STRENGTH: Final = 2.5
+"""The size of the critic's gradient on an image, in units of the other losses' gradient. With
+more, scans become less useful, and with less, photographs gain less."""
 
 _RAMP: Final = 480
 """The images within which the strength rises from 0, while the running Gaussians settle."""

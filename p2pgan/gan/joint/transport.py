@@ -19,8 +19,12 @@ _SHRINKAGE: Final = 0.1
 _RIDGE: Final = 0.05
 """What is added in every direction of the whitened Gaussians, since few images fix them badly."""
 
-_PLACES: Final = 3.0
+_PLACES: Final = 1.0
 """The weight of the mean token at each place. One template could match all other statistics."""
+
+_CLASSES, _APART = 4.0, 2.0
+"""The weights of a further pull on the differences between the classes' means, and of a push that
+widens them. The shared covariance alone would blur the classes."""
 
 _WHOLE: Final = 0.5
 """The weight of a class token, against all patch tokens of a block."""
@@ -101,7 +105,9 @@ class Transport:
     def gradient(self, tokens_BTM: Tensor, classes_B: Tensor) -> Tensor:
         """Returns how far whitened tokens are from their goals, scaled so that all kinds count."""
         offsets_BTM = self._offsets(tokens_BTM, classes_B)
-        misses_BTM = offsets_BTM - offsets_BTM @ self._map_MM + self._gaps_KM[classes_B, None]
+        between_KM = _CLASSES * (self._gaps_KM - self._gaps_KM.mean(0)) - _APART * self._means_KM
+        misses_BTM = offsets_BTM - offsets_BTM @ self._map_MM
+        misses_BTM += (self._gaps_KM + between_KM)[classes_B, None]
         misses_BTM += _PLACES * self._place_gaps_KTM[classes_B]
         places = tokens_BTM.shape[1]
         weight = _WHOLE if places == 1 else 1 / places

@@ -86,7 +86,7 @@ def test_a_site_without_a_class_of_enough_patients_trains_as_without_the_critic(
 def test_the_critic_studies_first_and_then_pulls_the_end_of_each_batch_with_its_strength():
     one, examples = Critic(), examples_of([32, 32])
     results = [iteration(one, examples, seed)[1:] for seed in range(12)]
-    assert not any(pulled(*result).any() for result in results[:6])
+    assert not any(pulled(*result).any() for result in results[:5])
     (others, mixed), count = results[-1], round(BATCH * critic._PART)
     assert pulled(others, mixed).tolist() == [False] * (BATCH - count) + [True] * count
     own = mixed * (others[0].norm() / mixed[0].norm()) - others

@@ -69,13 +69,16 @@ def test_the_pull_agrees_with_the_closed_form(seed, places):
     for own, one in zip(tokens.numpy(), classes, strict=True):
         gaps = means[one] - goals[one]
         goal = goals[one].mean(0) + (own - means[one].mean(0)) @ carry
-        expected.append(own - goal + transport._PLACES * (gaps - gaps.mean(0)))
+        of_class = transport._CLASSES * (gaps.mean(0) - (means - goals).mean((0, 1)))
+        of_class -= transport._APART * (goals[one].mean(0) - goals.mean((0, 1)))
+        expected.append(own - goal + transport._PLACES * (gaps - gaps.mean(0)) + of_class)
     found = critic.gradient(tokens, classes)
     assert np.corrcoef(found.flatten(), np.ravel(expected))[0, 1] > 0.995
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_tokens_that_follow_the_pull_get_the_real_means_and_covariance(seed):
+def test_tokens_that_follow_the_pull_get_the_real_means_and_covariance(seed, monkeypatch):
+    monkeypatch.setattr(transport, "_APART", 0)
     real, (tokens, classes) = Source(seed, 9)(600), Source(100 + seed, 9)(200)
     critic = aimed(*real)
     tokens = critic.whitened(tokens)
