@@ -209,9 +209,11 @@ def test_a_site_that_has_left_is_replayed_and_so_not_forgotten(sites, monkeypatc
     monkeypatch.setattr(joint_step, "WARM_UP", 1000)  # its step is cheaper
     monkeypatch.setattr(joint_step, "_PATIENCE_MIN", 2)
     monkeypatch.setattr(joint_step, "_PATIENCE_ROUNDS", 1)
-    plan = plan_of(sites, exchange_every=2, train__precision="float32", seed=0)
-    with_replay, without = forgetting(plan, monkeypatch)
-    assert with_replay < without
+    plans = (plan_of(sites, exchange_every=2, train__precision="float32", seed=n) for n in range(3))
+    with_replay, without = np.transpose([forgetting(plan, monkeypatch) for plan in plans])
+    assert (with_replay < without).all()
+    # The ratio is 0.54 on average, and that of three seeds varies by 0.07 with the CPU's rounding.
+    assert with_replay.mean() < 0.75 * without.mean()
 
 
 def forgetting(plan, monkeypatch):
