@@ -175,14 +175,14 @@ def checked_run(
     watched = config.membership.preset != "auto"
     again = command(config.seed, len(plan.nodes), watched=watched, statistics=statistics)
     run = VirtualRun(
-        design=plan,
+        plan=plan,
         overlay=plan.overlay,
         physics=_physics(plan),
         directory=RunDirectory(folder),
         name="trial",
         replay=replay or again,
     )
-    run.plan()
+    run.schedule()
     return run
 
 

@@ -9,12 +9,10 @@ from typing import Any, NamedTuple, TypeVar, cast
 
 import numpy as np
 
-from p2pgan.api.data import settings_of
+from p2pgan.api.data import is_streamed, settings_of, streamed
 from p2pgan.api.paths import PathLike, absolute, temporary
-from p2pgan.api.remarks import warn
 from p2pgan.api.settings import Settings
 from p2pgan.api.sources import Sources
-from p2pgan.api.streams import is_streamed, streamed
 from p2pgan.config.image_form import sample_size
 from p2pgan.config.run import RunConfig
 from p2pgan.data.memory import MemoryImages
@@ -24,6 +22,7 @@ from p2pgan.overlay import files
 from p2pgan.overlay.resolve import keep, overlay_of_graph
 from p2pgan.plan.own_code.loading import admit
 from p2pgan.plan.reading import picture_shape
+from p2pgan.text.notes import warn
 from p2pgan.user_code import is_own as is_users
 
 Function = TypeVar("Function", bound=Callable[..., object])

@@ -14,8 +14,7 @@ import numpy as np
 import torch
 
 from p2pgan import __version__
-from p2pgan.api.changed_images import split_doubt
-from p2pgan.api.evaluation import Evaluation
+from p2pgan.api.evaluation import Evaluation, split_doubt
 from p2pgan.api.paths import data_dir
 from p2pgan.config.training import SiteConfig
 from p2pgan.daemon.network.keys import Keyring, folder_of

@@ -1,23 +1,39 @@
-"""The briefing before a run on a user's own images: images, model, time and traffic."""
+"""Foresees a run: its time and traffic, what fits its time limit, and whether it will fail.
+
+In lockstep all nodes make the same iterations, so such a run stores those and not its time limit.
+"""
 
 import math
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
+from contextlib import suppress
 from itertools import product
+from pathlib import Path
 from statistics import fmean
 from typing import Final, NamedTuple
 
+import numpy as np
+from msgspec.structs import replace
+
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.data.datasets import OWN, SITES
 from p2pgan.data.types import Say
+from p2pgan.errors import ConfigError, P2PGanError
+from p2pgan.gan.models import is_single
+from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.plan.compatibility import conflicts
+from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import is_built_in
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.prepare import prepare_all, with_model
 from p2pgan.plan.promise import notice
 from p2pgan.plan.reading import has_own
-from p2pgan.plan.scoring_time import CLOSING_SCORINGS, sample_s
+from p2pgan.plan.scoring_time import CLOSING_SCORINGS, sample_s, scores_in_time
+from p2pgan.plan.situation import LONG_ITERATIONS
 from p2pgan.plan.traffic_formulas import communication
-from p2pgan.record.verdict import too_short
+from p2pgan.record.verdict import class_skew, minds_skew, too_short
 from p2pgan.results.gaps import shortness
 from p2pgan.results.mask_check import route_lines
 from p2pgan.text.wording import bytes_text, count_text, left_text
@@ -39,30 +55,30 @@ _ROUNDS_SHARE: Final = 0.95
 class Forecast(NamedTuple):
     """A prepared run, and the estimated wall-clock seconds for one iteration of all nodes."""
 
-    experiment: Experiment
+    plan: LoadedPlan
     iteration_s: float
     is_one_node: bool = False
     """Whether it is for a daemon, which gives the notice on privacy itself."""
 
     @classmethod
-    def of(cls, experiment: Experiment, *, is_one_node: bool = False) -> "Forecast":
+    def of(cls, plan: LoadedPlan, *, is_one_node: bool = False) -> "Forecast":
         """Estimates the time per iteration by briefly training a throwaway copy of one node.
 
         With `is_one_node`, the estimate is for a machine that runs only one of the nodes.
         """
-        if experiment.model.kind.is_fitted:
-            return cls(experiment, 0.1 * len(experiment.nodes), is_one_node)
-        cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
-        experiment.model.family.skip_start(cohort)
+        if plan.model.kind.is_fitted:
+            return cls(plan, 0.1 * len(plan.nodes), is_one_node)
+        cohort = plan.cohort([next(iter(plan.shards))], threads=1)
+        plan.model.family.skip_start(cohort)
         cohort.train(1)
         count, start_s = 0, time.thread_time()
         while (spent_s := time.thread_time() - start_s) < _TRIAL_S:
             cohort.train(2)
             count += 2
-        nodes, threads = experiment.round_nodes, experiment.threads
+        nodes, threads = plan.round_nodes, plan.threads
         if is_one_node:
-            nodes, threads = 1, experiment.config.daemon.threads
-        return cls(experiment, spent_s / count * nodes / min(nodes, threads), is_one_node)
+            nodes, threads = 1, plan.config.daemon.threads
+        return cls(plan, spent_s / count * nodes / min(nodes, threads), is_one_node)
 
     def fitting(self, seconds: float, done: int = 0) -> float:
         """Returns the iterations that take so long, after `done` earlier ones."""
@@ -77,13 +93,13 @@ class Forecast(NamedTuple):
 
     def _pace(self, done: int) -> tuple[int, float]:
         """Returns the iterations that are left at the measured pace, and the factor of the rest."""
-        first, factor = self.experiment.model.family.slowdown(self.experiment.config)
+        first, factor = self.plan.model.family.slowdown(self.plan.config)
         return max(0, first - done), factor
 
     def lines_in(self, minutes: float, done: int = 0, start_s: float | None = None) -> list[str]:
         """Returns the `lines` of a run in lockstep whose `minutes` began at `start_s`, or now."""
         spent_s = 0.0 if start_s is None else time.monotonic() - start_s
-        plan, limit_s = self.experiment, 60 * minutes
+        plan, limit_s = self.plan, 60 * minutes
         closing_s = CLOSING_SCORINGS * sample_s(plan) * plan.config.score.samples
         left_s = limit_s - spent_s - min(closing_s, limit_s / 2)
         rounds_s = max(left_s, self.iteration_s)
@@ -96,7 +112,7 @@ class Forecast(NamedTuple):
     @property
     def starts_untrained(self) -> bool:
         """Whether the model counts its iterations from 0, so that a time can be `too_short`."""
-        plan = self.experiment
+        plan = self.plan
         return not plan.config.start_from and bool(shortness(plan.model, plan.random_vectors["G"]))
 
     def lines(self, iterations: int | None = None, *, done: int = 0) -> list[str]:
@@ -104,38 +120,38 @@ class Forecast(NamedTuple):
 
         The estimates are for `iterations` iterations, by default those of the whole run.
         """
-        experiment, config = self.experiment, self.experiment.config
+        plan, config = self.plan, self.plan.config
         is_timed = config.minutes and not iterations
-        whole = math.ceil(self.fitting(experiment.limit_s)) if is_timed else config.iterations
+        whole = math.ceil(self.fitting(plan.limit_s)) if is_timed else config.iterations
         iterations = iterations or whole
-        total_s, shape = self.seconds(iterations, done), experiment.model.image_shape
+        total_s, shape = self.seconds(iterations, done), plan.model.image_shape
         size = " x ".join(map(str, shape[1:]))
-        is_supervised = experiment.model.step == "own" and experiment.model.objective is not None
+        is_supervised = plan.model.step == "own" and plan.model.objective is not None
         kind = ""
         if len(shape) == 3 and not is_supervised:
             kind = f" for {size} {'gray' if shape[0] == 1 else 'color'} images"
-        nodes = count_text(len(experiment.nodes), "node")
+        nodes = count_text(len(plan.nodes), "node")
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
-        lines += experiment.model.family.notes(config)
-        lines += route_lines(experiment)
-        if config.fl.secure and experiment.model.sites:
+        lines += plan.model.family.notes(config)
+        lines += route_lines(plan)
+        if config.fl.secure and plan.model.sites:
             lines.append(
                 "warning: this generator keeps the sites apart, so `fl.secure` does not hide each "
                 "site's classes and their rounded sizes from the coordinator"
             )
         if config.train.conditional and model_kind(config.model).is_site_model and not done:
             lines.append(
-                f"classes: {len(experiment.class_names)} (exports will include their names); "
+                f"classes: {len(plan.class_names)} (exports will include their names); "
                 "`--set train.conditional=false` trains without them"
             )
-        lines += _table_warnings(experiment)
+        lines += _table_warnings(plan)
         expected = f"expected: about {left_text(total_s)} for {count_text(iterations, 'iteration')}"
         if is_timed:
-            made, limit = count_text(iterations, "iteration"), left_text(experiment.limit_s)
+            made, limit = count_text(iterations, "iteration"), left_text(plan.limit_s)
             expected = f"expected: up to about {made} in {limit} on this machine"
         each = communication(config)
         sent = (each.worker_sends or 0) * each.with_coordinator
-        sent += round((each.between_workers or 0) * each.among_workers * _partners(experiment))
+        sent += round((each.between_workers or 0) * each.among_workers * _partners(plan))
         if sent:
             sent = sent * iterations // config.iterations
             rate = f"{8e-6 * sent / total_s:,.1f} Mbit/s"
@@ -143,29 +159,29 @@ class Forecast(NamedTuple):
             about = "up to about" if is_timed else "about"
             expected += f"; each node sends {about} {bytes_text(sent)} ({rate})"
             if config.final == "average":
-                expected += _final_traffic(experiment)
+                expected += _final_traffic(plan)
         lines.append(expected)
         if is_timed and self.starts_untrained:
-            fitting = self.fitting(_TRAINING_SHARE * experiment.limit_s)
-            lines += too_short(experiment.limit_s / 60, fitting)
-        return lines if self.is_one_node else [*lines, *notice(experiment)]
+            fitting = self.fitting(_TRAINING_SHARE * plan.limit_s)
+            lines += too_short(plan.limit_s / 60, fitting)
+        return lines if self.is_one_node else [*lines, *notice(plan)]
 
 
-def _partners(experiment: Experiment) -> float:
+def _partners(plan: LoadedPlan) -> float:
     """Returns to how many others a node sends its networks after a round, on average."""
-    if not experiment.is_paired:
-        return min(experiment.config.exchange.fanout, len(experiment.nodes) - 1)
-    pairing = experiment.pairings.first
-    turns = product(experiment.nodes, range(min(pairing.period, _COUNTED_ROUNDS)))
+    if not plan.is_paired:
+        return min(plan.config.exchange.fanout, len(plan.nodes) - 1)
+    pairing = plan.pairings.first
+    turns = product(plan.nodes, range(min(pairing.period, _COUNTED_ROUNDS)))
     return fmean([pairing.partner(node, round_) is not None for node, round_ in turns])
 
 
-def _table_warnings(experiment: Experiment) -> Iterator[str]:
+def _table_warnings(plan: LoadedPlan) -> Iterator[str]:
     """Yields the reasons why a generator's table of image counts will misrepresent some sites."""
-    table, chosen = experiment.size_table, experiment.algorithm
+    table, chosen = plan.size_table, plan.algorithm
     if table is None or not ("G" in chosen.mixed or chosen.is_split):
         return
-    slots = [table.slot(node) for node in experiment.nodes]
+    slots = [table.slot(node) for node in plan.nodes]
     if sharing := sum(count for count in Counter(slots).values() if count > 1):
         yield (
             f"warning: the generator tells at most {table.shape[1]} sites apart, so {sharing} "
@@ -173,11 +189,11 @@ def _table_warnings(experiment: Experiment) -> Iterator[str]:
         )
 
 
-def _final_traffic(experiment: Experiment) -> str:
+def _final_traffic(plan: LoadedPlan) -> str:
     """Returns the words on what a node sends in the averaging after training."""
-    groups = experiment.algorithm.last_step_groups
-    whole = bytes_text(sum(experiment.codecs[net].bytes for nets in groups for net in nets))
-    if experiment.is_paired:
+    groups = plan.algorithm.last_step_groups
+    whole = bytes_text(sum(plan.codecs[net].bytes for nets in groups for net in nets))
+    if plan.is_paired:
         return f", and at the end about twice {whole} for the mean of all nodes"
     return f", and at the end {whole} in each of the rounds that make all nodes agree"
 
@@ -187,7 +203,7 @@ def is_instant(config: RunConfig) -> bool:
     return model_kind(config.model).is_fitted
 
 
-def tell_counts(plan: Experiment, say: Say) -> None:
+def tell_counts(plan: LoadedPlan, say: Say) -> None:
     """Tells the numbers of images in a data set that is split among the nodes."""
     # Each site has already reported its own counts, and a task's stream is not read in advance.
     if has_own(plan.config) or plan.streams:
@@ -203,7 +219,7 @@ def tell_counts(plan: Experiment, say: Say) -> None:
     )
 
 
-def brief(plan: Experiment, say: Say, *, is_virtual: bool = False) -> None:
+def brief(plan: LoadedPlan, say: Say, *, is_virtual: bool = False) -> None:
     """Tells a new run's model, and its expected time and traffic.
 
     On a built-in data set, it tells only the privacy guarantee of a mixture model, if one is used.
@@ -220,3 +236,116 @@ def brief(plan: Experiment, say: Say, *, is_virtual: bool = False) -> None:
         lines = Forecast.of(plan).lines()
     for line in lines:
         say(line)
+
+
+def no_common_clock() -> ConfigError:
+    """Returns the error for a time limit under `torchrun`."""
+    message = "the processes of `torchrun` must agree on the number of iterations in advance"
+    return ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
+
+
+def check_open_length(config: RunConfig) -> None:
+    """Raises `ConfigError` if a run must know its iterations before it begins."""
+    if config.privacy.is_on:
+        raise ConfigError(
+            message="a private run takes no time limit: DP-SGD needs a fixed number of iterations, "
+            "so that its ε can be computed, and a mixture is fitted once",
+            at="privacy",
+            hint="give iterations, such as `-i 3000`, or only `privacy.epsilon` for a better model",
+        )
+    if config.coordinator.lose_every:
+        message = "a run that loses workers on purpose needs a fixed number of iterations"
+        raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
+
+
+def length_in_time(
+    forecast: Forecast, minutes: float, given: Collection[str], say: Say
+) -> dict[str, int]:
+    """Returns the iterations and scores of a run in lockstep that should fit into `minutes`.
+
+    `given` has the keys that the user has set.
+    """
+    plan, score = forecast.plan, forecast.plan.config.score
+    rounds = max(2, round(forecast.fitting(60 * minutes) / plan.exchange_every))
+    values = {"iterations": rounds * plan.exchange_every}
+    values |= scores_in_time(score, sample_s(plan), 60 * minutes, given)
+    if samples := values.get("score.samples"):
+        say(f"scores: {samples} images each, to leave the time to training (`score.samples`)")
+    # The small networks of built-in data train much faster together than the forecast says.
+    if score.every is None and not is_built_in(plan.config):
+        values["score.every"] = max(1, round(rounds / values.get("score.times", score.times)))
+    return values
+
+
+def smaller_batch(forecast: Forecast, seconds: float, given: Collection[str]) -> dict[str, int]:
+    """Returns the small `batch_size` if too few large batches fit into `seconds`, else nothing.
+
+    The defaults are chosen before the run's speed is known, so they assume a long run.
+
+    Args:
+        forecast: the run with these defaults.
+        given: the keys that the user has set.
+    """
+    plan = forecast.plan
+    usual = plan.model.batch_size
+    is_enlarged = "batch_size" not in given and plan.config.batch_size != usual
+    is_enlarged &= plan.model.kind.traits.has_large_batch
+    if not is_enlarged or plan.device.type != "cpu":
+        return {}
+    return {"batch_size": usual} if seconds / forecast.iteration_s < LONG_ITERATIONS else {}
+
+
+SKEW_MAX: Final = 0.3
+"""The `class_skew` above which averaging fails (`docs/methods/algorithms.md`)."""
+
+_AVERAGING: Final = ("average", "sum-weights", "push-sum", "pairwise", "federated")
+"""The families of algorithms in which a discriminator learns from one node's images at a time."""
+
+_REMEDIES: Final = ("gossip-swap", "gossip-samples")
+
+
+def is_at_risk(config: RunConfig) -> bool:
+    """Returns whether a run with these settings would fail if its nodes held different classes.
+
+    It reads no images. `config` must name its model.
+    """
+    chosen, source = ALGORITHMS.get(config.algorithm), config.dataset.partition(":")[0]
+    is_plain = minds_skew(config.model) and not is_single(config.model)
+    is_averaged = chosen is not None and chosen.family in _AVERAGING
+    is_mended = config.train.tracking or config.replay.share
+    may_differ = source == SITES or (source != OWN and config.partition != "iid")
+    return is_plain and is_averaged and may_differ and not is_mended
+
+
+def foreseen_failure(config: RunConfig, asked: RunConfig, clock: Clock, data_dir: Path) -> str:
+    """Does as `failure_warning` for a run whose images have not been read yet."""
+    with suppress(P2PGanError):  # the run's start reports it, with its notes on the images
+        if config.virtual.train == "networks" and is_at_risk(with_model(config)):
+            return failure_warning(prepare_all(config, data_dir), asked, clock)
+    return ""
+
+
+def failure_warning(plan: LoadedPlan, asked: RunConfig, clock: Clock) -> str:
+    """Returns a warning if the run averages plain GANs over very unlike nodes; else nothing.
+
+    `asked` has the settings before the defaults, since a remedy gets its own.
+    """
+    config, data = plan.config, plan.dataset
+    if not (is_at_risk(config) and plan.shards):
+        return ""
+    counts = [np.bincount(data.labels[own], minlength=data.classes) for own in plan.shards.values()]
+    if class_skew(np.array(counts)) <= SKEW_MAX:
+        return ""
+    asked = replace(asked, model=config.model)
+    names = [
+        f"`{name}`"
+        for name in _REMEDIES
+        if not conflicts(replace(asked, algorithm=name), clock, ALGORITHMS[name])
+    ]
+    remedy = (
+        f"use the algorithm {' or '.join(names)}" if names else "see `docs/methods/algorithms.md`"
+    )
+    return (
+        f"warning: this run will probably fail: its nodes hold very different classes, and "
+        f"`{config.algorithm}` cannot average `{config.model}` over such nodes; {remedy}"
+    )

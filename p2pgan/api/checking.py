@@ -31,7 +31,6 @@ from p2pgan.gan.sites.family import SiteImages
 from p2pgan.gan.stretching import stretched
 from p2pgan.pixels import to_float
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.mask_settings import check_masks, with_masks
 from p2pgan.plan.min_patients import (
     census_of,
     check_applicable,
@@ -39,7 +38,7 @@ from p2pgan.plan.min_patients import (
     warnings_of,
     whole_shards,
 )
-from p2pgan.plan.reading import check_labeled, read_sites, wanted_shape
+from p2pgan.plan.reading import check_labeled, check_masks, read_sites, wanted_shape, with_masks
 from p2pgan.plan.resolver import best_settings
 from p2pgan.record.problems import disagreement_text
 from p2pgan.record.schema import Disagreement

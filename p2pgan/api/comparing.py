@@ -10,11 +10,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from p2pgan.api.briefing import Forecast
+from p2pgan.api.briefing import Forecast, foreseen_failure, smaller_batch
 from p2pgan.api.paths import data_dir
 from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources, check_clock, check_clock_applies
-from p2pgan.api.time_limit import smaller_batch
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.comparison.grid import AXES, TOTAL_BATCH, Grid, PlannedRun, plan, without_a_run
 from p2pgan.comparison.play import (
@@ -35,9 +34,8 @@ from p2pgan.errors import ConfigError, RecordError
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import KEYS, with_settings
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import unheard
-from p2pgan.plan.known_failures import foreseen_failure
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all, with_model
 from p2pgan.plan.scoring_time import sample_s, scores_in_time
 from p2pgan.record.verdict import too_short
@@ -92,11 +90,11 @@ def timed(run: PlannedRun, minutes: float) -> PlannedRun:
         run = with_defaults(run, batch)
         forecast = _forecast(run)
     iterations = max(1, round(forecast.fitting(60 * minutes / _cores(forecast))))
-    if iterations <= forecast.experiment.exchange_every:
-        iterations = _tried(forecast.experiment, minutes)
+    if iterations <= forecast.plan.exchange_every:
+        iterations = _tried(forecast.plan, minutes)
     values = {"iterations": iterations}
     if config.score.every is None:
-        rounds = iterations / forecast.experiment.exchange_every
+        rounds = iterations / forecast.plan.exchange_every
         values["score.every"] = max(1, round(rounds / _score_times(run, forecast)))
     return with_defaults(run, values)
 
@@ -106,7 +104,7 @@ def _score_times(run: PlannedRun, forecast: Forecast) -> int:
     score, limit_s = run.config.score, 60 * run.cell.minutes
     if "score.times" not in run.cell.defaults:
         return score.times
-    fewer = scores_in_time(score, sample_s(forecast.experiment), limit_s, given=())
+    fewer = scores_in_time(score, sample_s(forecast.plan), limit_s, given=())
     return max(2, fewer.get("score.times", score.times))  # a curve needs two points
 
 
@@ -130,14 +128,14 @@ def length_line(runs: Sequence[PlannedRun], seeds: int, minutes: float) -> str:
     return line
 
 
-def _tried(experiment: Experiment, minutes: float) -> int:
+def _tried(plan: LoadedPlan, minutes: float) -> int:
     """Trains a copy of one node for its share of `minutes`, and returns how far it came.
 
     A run of one round cannot correct its length. The trial ends once there is time for a second.
     """
-    cohort, count = experiment.cohort([next(iter(experiment.shards))], threads=1), 0
-    end_s = time.thread_time() + 60 * minutes / experiment.round_nodes
-    while count == 0 or (time.thread_time() < end_s and count <= experiment.exchange_every):
+    cohort, count = plan.cohort([next(iter(plan.shards))], threads=1), 0
+    end_s = time.thread_time() + 60 * minutes / plan.round_nodes
+    while count == 0 or (time.thread_time() < end_s and count <= plan.exchange_every):
         cohort.train(1)
         count += 1
     return count
@@ -152,7 +150,7 @@ def _forecast(run: PlannedRun) -> Forecast:
 
 def _cores(forecast: Forecast) -> int:
     """Returns the processor seconds that a run takes in a second."""
-    return min(forecast.experiment.round_nodes, forecast.experiment.threads)
+    return min(forecast.plan.round_nodes, forecast.plan.threads)
 
 
 _SCORING: Final = {

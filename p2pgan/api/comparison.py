@@ -13,7 +13,6 @@ from p2pgan.api.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from
 from p2pgan.api.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.api.progress import stderr_lines
 from p2pgan.api.releasing import sampler_for_figure
-from p2pgan.api.remarks import warn
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
 from p2pgan.api.tracking import Track, Tracking
@@ -30,6 +29,7 @@ from p2pgan.errors import ConfigError, P2PGanError, unknown_name
 from p2pgan.plan.prepare import with_model
 from p2pgan.results import saved
 from p2pgan.system.signals import deferred_sigterm
+from p2pgan.text.notes import warn
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

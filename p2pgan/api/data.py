@@ -1,35 +1,36 @@
-"""Converts the argument `data` (paths, arrays, tensors, torch data sets) to settings and images.
-
-Layouts and value ranges follow the rules for array files. Ambiguous input is rejected, and unusual
-input causes a warning.
-"""
+"""Converts the argument `data` to settings, and to images or the streams of a `Task`."""
 
 import os
+import warnings
 from collections.abc import Iterable, Mapping, Sized
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 
 import numpy as np
 import numpy.typing as npt
 import torch
-from torch.utils.data import DataLoader, Dataset, IterableDataset
+from torch import Tensor
+from torch.utils._pytree import tree_leaves
+from torch.utils.data import DataLoader, Dataset, IterableDataset, Subset, TensorDataset
 
 from p2pgan.api.paths import absolute, data_dir
-from p2pgan.api.remarks import warn
-from p2pgan.api.streams import class_names
 from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES, load
 from p2pgan.data.examples import NAMES, Examples, examples_of, read_examples
 from p2pgan.data.images import arrays, levels
-from p2pgan.data.images.arrays import IMAGES, LABELS, MASKS, scaled_part
+from p2pgan.data.images.arrays import IMAGES, LABELS, MASKS, ArrayPart, scaled_part
 from p2pgan.data.images.fitting import DARK
 from p2pgan.data.images.levels import OVERSHOOT
 from p2pgan.data.images.rules import Rules
-from p2pgan.data.memory import MemoryImages, Site, hold, place_of
+from p2pgan.data.memory import MemoryImages, Site, Stream, hold, place_of
 from p2pgan.data.own import CLASSES_MAX
 from p2pgan.errors import DataError, unknown_name
-from p2pgan.gan.modules.state import seeded
-from p2pgan.pixels import to_float
+from p2pgan.gan.model import Model
+from p2pgan.gan.modules.randomness import own_randomness
+from p2pgan.gan.modules.state import CPU, seeded
+from p2pgan.gan.modules.task_network import TaskNetwork
+from p2pgan.pixels import to_float, to_uint8
+from p2pgan.text.notes import warn
 from p2pgan.user_code import blamed
 
 
@@ -372,3 +373,107 @@ def _warn_of_dark(brightest: int, at: str) -> None:
 
 def _text(ends: tuple[float, float]) -> str:
     return f"{ends[0]:.8g} … {ends[1]:.8g}"
+
+
+def class_names(dataset: Any) -> tuple[str, ...]:
+    """Returns a data set's class names from its `classes` attribute, as in torchvision.
+
+    The result is empty if it has no valid names, or a `target_transform` changes the labels.
+    """
+    if isinstance(dataset, Subset):
+        return class_names(dataset.dataset)
+    names = getattr(dataset, "classes", None)
+    if not isinstance(names, list | tuple) or getattr(dataset, "target_transform", None):
+        return ()
+    are_names = all(isinstance(name, str) and name for name in names)
+    return tuple(names) if are_names and len({*names}) == len(names) else ()
+
+
+_KEPT: Final = {False: 2000, True: 250}
+"""The number of training (`False`) and held-out (`True`) images that are kept for scoring."""
+
+
+def is_streamed(data: object) -> bool:
+    """Returns whether `data` holds Python objects, and not only names or paths."""
+    parts = (
+        data.values() if isinstance(data, Mapping) else data if isinstance(data, list) else [data]
+    )
+    return not all(isinstance(part, str | os.PathLike) for part in parts)
+
+
+def streamed(data: object, model: Model, *, is_own: bool) -> tuple[dict[str, str], MemoryImages]:
+    """Registers the `data` of a user's `Task`, which is read batch by batch during training.
+
+    Returns the settings that refer to the data, and an object that the caller must keep for as long
+    as they are used. `is_own` says that the data are for a single node rather than for all.
+    """
+    given: Mapping[Any, Any] = {"": data}
+    if isinstance(data, list | Mapping) and not is_own:
+        given = data if isinstance(data, Mapping) else dict(enumerate(data))
+    streams = {}
+    for node, one in given.items():
+        source = _source(one, place_of(str(node)))
+        examples = source.dataset if isinstance(source, DataLoader) else source
+        streams[str(node)] = Stream(source, classes=class_names(examples))
+    sites = {node: _stand_in(one, model, place_of(node)) for node, one in streams.items()}
+    held = hold(sites, (), streams)
+    name = held.name if "" in streams else f"{SITES}:{held.name}"
+    return {"data" if is_own else "dataset": name}, held
+
+
+def _source(value: Any, at: str) -> Any:
+    if isinstance(value, np.ndarray | Tensor):
+        return torch.as_tensor(value)
+    with blamed("a data set, a loader, a tensor, or a tuple of tensors of one length", at):
+        if isinstance(value, tuple):
+            return TensorDataset(*map(torch.as_tensor, value))
+        is_indexed = hasattr(value, "__len__") and hasattr(value, "__getitem__")
+        if isinstance(value, str) or not (is_indexed or isinstance(value, Dataset | DataLoader)):
+            raise TypeError(f"a `{type(value).__name__}` is none of these")
+    return value
+
+
+def _stand_in(stream: Stream, model: Model, at: str) -> Site:
+    """Returns the small in-memory data set that represents a `Task`'s streamed data.
+
+    If the task generates images, it holds some real images to score against. Otherwise it holds
+    zeros, and only its size matters.
+    """
+    if model.objective is not None:
+        zeros = np.zeros((stream.size + 2, 1), np.float32)
+        return Examples(zeros, zeros, tests=2)
+    low, high = cast(TaskNetwork, model.generator).layers[0].task.range
+    parts = []
+    for is_held_out, count in _KEPT.items():
+        with own_randomness(CPU) as seed, blamed("data that can be read", at):
+            seed(is_held_out)
+            batches = stream.some(model.batch_size, count, is_held_out=is_held_out)
+            image_batches = [_images(batch, model.image_shape, at) for batch in batches]
+        if not image_batches:
+            raise DataError(message="the data has no examples", at=at)
+        images = (2 * (torch.cat(image_batches).float() - low) / (high - low) - 1).numpy(force=True)
+        if np.abs(images).max() > 1.5:
+            message = (
+                f"the images have pixel values outside the task's `range`, {low:g} to {high:g}"
+            )
+            raise DataError(
+                message=message,
+                at=at,
+                hint="set `range` to your pixel range, or `images = False` for non-image data",
+            )
+        parts.append(ArrayPart(to_uint8(images), (), is_test=is_held_out))
+    return parts
+
+
+def _images(batch: Any, shape: tuple[int, ...], at: str) -> Tensor:
+    """Returns the real images in a batch: the last of its tensors whose items have `shape`."""
+    alike = [
+        one for one in tree_leaves(batch) if isinstance(one, Tensor) and one.shape[1:] == shape
+    ]
+    if not alike:
+        message = f"no tensor in a batch holds images of shape {shape}, like those from `sample`"
+        raise DataError(message=message, at=at, hint="put real images in each batch, for scoring")
+    if len(alike) > 1:
+        line = "several parts of a batch have the shape of the samples; FID uses the last one"
+        warnings.warn(line, stacklevel=1)
+    return alike[-1]

@@ -5,12 +5,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from p2pgan.api.protection import check_agreed, check_still_private, has_account
-from p2pgan.api.site_notes import Note
-from p2pgan.config.editions import edition_number
+from p2pgan.api.protection import Note, check_agreed, check_still_private, has_account
 from p2pgan.config.inherited import OF_PATIENTS
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.config.sites import edition_number
 from p2pgan.config.toml import config_from, value_of
 from p2pgan.daemon.earlier import check_stopped, set_aside
 from p2pgan.daemon.local import local_of, node_settings

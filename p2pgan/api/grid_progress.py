@@ -12,7 +12,6 @@ from rich.console import Console
 
 from p2pgan.api.paths import data_dir
 from p2pgan.api.progress import STOPPING, STOPPING_ALL, RoundBar, VirtualBar, print_line
-from p2pgan.api.remarks import only_warnings
 from p2pgan.api.tracking import Tracking
 from p2pgan.comparison.cluster.spread import Failure
 from p2pgan.comparison.directory import Cell
@@ -24,6 +23,7 @@ from p2pgan.plan.placement import is_tried_for_room, placement_of
 from p2pgan.plan.prepare import prepare, with_model
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.virtual.run import Progress
+from p2pgan.text.notes import only_warnings
 from p2pgan.text.wording import count_text, number_text
 
 GOES_ON = "run the same command to resume; the interrupted run restarts from the beginning"

@@ -21,14 +21,12 @@ from p2pgan.api.other_sites import (
 )
 from p2pgan.api.paths import data_dir
 from p2pgan.api.planning import Daemon, Request, plan_run
-from p2pgan.api.protection import TUNED_PROTECTIONS, check_agreed, check_not_weaker
+from p2pgan.api.protection import TUNED_PROTECTIONS, check_agreed, check_not_weaker, tell_terms
 from p2pgan.api.servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.api.sources import Sources
-from p2pgan.api.terms import tell_terms
 from p2pgan.config.inherited import COMMON_KEYS
 from p2pgan.config.run import RunConfig
-from p2pgan.config.told_form import told_form
-from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, value_of
+from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, told_form, value_of
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining
 from p2pgan.daemon.directory import claim, find_run, join_directory, resumed_config
@@ -53,7 +51,7 @@ from p2pgan.overlay.graph import composed
 from p2pgan.overlay.group_file import dials_out, is_group, listed_in, settings_in
 from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import with_model
 from p2pgan.plan.situation import has_own_images
 from p2pgan.plan.start import start_of
@@ -66,7 +64,7 @@ from p2pgan.user_code import identity, is_own, one_line
 
 def plan_node(
     sources: Sources, options: NodeOptions, member: str | None, say: Say, tell: Say | None = None
-) -> tuple[Launch, Experiment]:
+) -> tuple[Launch, LoadedPlan]:
     """Prepares one networked node: resolves its settings, loads its images and creates its folder.
 
     A new node may meet the others first, and wait for them. Its address is free again afterwards.
@@ -92,14 +90,14 @@ def plan_node(
         return node.launch(meeting, tell or say)
 
 
-def _planned(request: Request, say: Say) -> tuple[Experiment, Collection[str]]:
+def _planned(request: Request, say: Say) -> tuple[LoadedPlan, Collection[str]]:
     """Returns a daemon's plan, and the keys that got tuned defaults."""
     start = plan_run(request, say)
-    assert isinstance(start.plan, Experiment)
+    assert isinstance(start.plan, LoadedPlan)
     return start.plan, start.defaults
 
 
-def _brief(plan: Experiment, node: str, say: Say, *, resumes: bool) -> None:
+def _brief(plan: LoadedPlan, node: str, say: Say, *, resumes: bool) -> None:
     """Tells the node's plan, and for a user's own images the expected time and traffic."""
     neighbors = neighbors_of(plan, roles.whole_overlay(plan), node)
     for line in (*plan._place.lines(), plan_line(plan, node, neighbors)):
@@ -131,7 +129,7 @@ class _ListedNode:
     def name(self) -> str:
         return composed(self.options.id or COORDINATOR)
 
-    def launch(self, meeting: ExitStack, tell: Say) -> tuple[Launch, Experiment]:
+    def launch(self, meeting: ExitStack, tell: Say) -> tuple[Launch, LoadedPlan]:
         """Returns the plan. The node answers the others of a new run until `meeting` closes."""
         if self.there is not None:
             self._take_stored(self.there)
@@ -248,7 +246,7 @@ class _ListedNode:
             daemon=Daemon(COORDINATOR if is_hub else self.name, sites, agreed),
         )
 
-    def _placed(self, plan: Experiment) -> str:
+    def _placed(self, plan: LoadedPlan) -> str:
         """Returns this node's id in the plan's overlay, once its role and address are checked."""
         options = self.options
         roles.check_algorithm(plan)
@@ -268,7 +266,7 @@ class _ListedNode:
 
     def _begin(
         self,
-        plan: Experiment,
+        plan: LoadedPlan,
         node: str,
         arrival: Arrival,
         waiting: Attendance | None,
@@ -339,7 +337,7 @@ def _in_group(config: RunConfig, options: NodeOptions, say: Say) -> NodeOptions:
     return options
 
 
-def _usual_name(plan: Experiment, plain: RunConfig, best: Collection[str]) -> str:
+def _usual_name(plan: LoadedPlan, plain: RunConfig, best: Collection[str]) -> str:
     """Returns the default name of a run, derived only from the settings that the user gave.
 
     The keys in `best`, which got tuned defaults, are reset to their values in `plain` first. Nodes
@@ -402,7 +400,7 @@ def _with_known_data(config: RunConfig, directory: RunDirectory, node: str | Non
     return config
 
 
-def _tell_left_out(plan: Experiment, node: str, say: Say) -> None:
+def _tell_left_out(plan: LoadedPlan, node: str, say: Say) -> None:
     """Warns if a node trains on only its shard of a `folder:` data set.
 
     The user may have meant the whole folder as this node's private data.
@@ -434,7 +432,7 @@ def _check_came_early(options: NodeOptions) -> None:
 
 def _joining(
     sources: Sources, member: str, options: NodeOptions, say: Say
-) -> tuple[Launch, Experiment]:
+) -> tuple[Launch, LoadedPlan]:
     """Prepares a node that joins a run in progress, with settings from the address `member`."""
     if options.role is not Role.auto or options.run is not None:
         raise ConfigError(

@@ -12,8 +12,7 @@ from typing import Any, Final, NamedTuple
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from p2pgan.api.agreed_start import AgreedStart
-from p2pgan.api.arrival import Arrival
+from p2pgan.api.arrival import AgreedStart, Arrival
 from p2pgan.api.group import terms_of
 from p2pgan.api.node_options import NodeOptions
 from p2pgan.api.paths import data_dir
@@ -22,8 +21,7 @@ from p2pgan.config.mask_labels import ANY, MASK_KEYS
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import SCORERS
-from p2pgan.config.told_form import told_form
-from p2pgan.config.toml import flat, tables_of
+from p2pgan.config.toml import flat, tables_of, told_form
 from p2pgan.daemon import joining
 from p2pgan.daemon.meeting import READING_PATIENCE, Attendance
 from p2pgan.daemon.network.keys import Keyring, is_local
@@ -46,11 +44,10 @@ from p2pgan.overlay.group_file import listed_in
 from p2pgan.plan import compatibility
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.images import own_images, unheard
-from p2pgan.plan.mask_settings import wants_masks
 from p2pgan.plan.min_patients import small_sites, trained_classes
 from p2pgan.plan.plan import classes_of
 from p2pgan.plan.prepare import check_images, with_model
-from p2pgan.plan.reading import held_images, patient_limit
+from p2pgan.plan.reading import held_images, patient_limit, wants_masks
 from p2pgan.plan.resolver import resolve
 from p2pgan.plan.situation import Situation, surveys_of
 from p2pgan.plan.systems import system_of

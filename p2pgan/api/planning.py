@@ -10,16 +10,19 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
-from p2pgan.api.briefing import Forecast, brief, is_instant, tell_counts
-from p2pgan.api.paths import data_dir
-from p2pgan.api.remarks import only_warnings
-from p2pgan.api.sources import Layer, Sources, check_clock
-from p2pgan.api.time_limit import (
+from p2pgan.api.briefing import (
+    Forecast,
+    brief,
     check_open_length,
+    failure_warning,
+    is_instant,
     length_in_time,
     no_common_clock,
     smaller_batch,
+    tell_counts,
 )
+from p2pgan.api.paths import data_dir
+from p2pgan.api.sources import Layer, Sources, check_clock
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
@@ -31,18 +34,17 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.group_file import is_group, listed_in
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
-from p2pgan.plan.defaults import is_built_in, on_one_machine, with_settings
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.defaults import is_built_in, on_one_machine, overlay_properties, with_settings
 from p2pgan.plan.images import unheard
-from p2pgan.plan.known_failures import failure_warning
-from p2pgan.plan.overlay_defaults import overlay_properties
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.prepare import prepare, prepare_all, with_model, with_worker
 from p2pgan.plan.reading import has_own
 from p2pgan.plan.resolver import Resolved, fetch_model_weights, resolve
 from p2pgan.plan.scoring_time import fewer_scorings
 from p2pgan.plan.situation import Situation, Way
 from p2pgan.text.escaping import printable
+from p2pgan.text.notes import only_warnings
 from p2pgan.types import COORDINATOR
 
 
@@ -102,7 +104,7 @@ class Request:
 class Start(NamedTuple):
     """A plan, and how it is to be run."""
 
-    plan: RunPlan
+    plan: Plan
     clock: Clock
     minutes: float | None = None
     """The time limit of a run in lockstep."""
@@ -145,7 +147,7 @@ def plan_run(
     tell = say if daemon else _of_images(config, briefing, is_timed=bool(minutes))
     with reading_progress(briefing or unheard):
         plan = prepared(config, clock, tell, daemon)
-    if not isinstance(plan, Experiment):
+    if not isinstance(plan, LoadedPlan):
         return Start(plan, clock, None, chosen.reasons)
     if (request.is_new or not daemon) and (line := failure_warning(plan, request.config, clock)):
         say(line)
@@ -197,7 +199,7 @@ def choose_settings(request: Request, say: Say) -> Resolved:
 
 def prepared(
     config: RunConfig, clock: Clock, say: Say = unheard, daemon: Daemon | None = None
-) -> RunPlan:
+) -> Plan:
     """Reads the images of a run whose settings are chosen, and checks it against its clock."""
     if daemon is not None:
         is_hub = daemon.node == COORDINATOR
@@ -224,8 +226,8 @@ def _of_images(config: RunConfig, briefing: Say | None, *, is_timed: bool) -> Sa
 
 
 def _in_time(
-    plan: Experiment, config: RunConfig, request: Request, say: Say
-) -> tuple[Experiment, Forecast | None, Collection[str]]:
+    plan: LoadedPlan, config: RunConfig, request: Request, say: Say
+) -> tuple[LoadedPlan, Forecast | None, Collection[str]]:
     """Fits a plan that was prepared from `config` to its time limit, by its speed on this machine.
 
     Returns the plan, its speed if all its nodes train here in lockstep, and the keys that changed.
@@ -243,17 +245,17 @@ def _in_time(
     forecast = Forecast.of(plan)
     if batch := smaller_batch(forecast, 60 * minutes, given):
         smaller = prepared(with_settings(config, batch), request.clock)
-        assert isinstance(smaller, Experiment)
+        assert isinstance(smaller, LoadedPlan)
         plan, forecast = smaller, Forecast.of(smaller)
     if is_supervised:
         values = fewer_scorings(plan, plan.limit_s, given, is_one_node=False)
     else:
         values = length_in_time(forecast, minutes, given, say)
     plan = _with(plan, values)
-    return plan, forecast._replace(experiment=plan), {*batch, *values}
+    return plan, forecast._replace(plan=plan), {*batch, *values}
 
 
-def _with(plan: Experiment, values: Mapping[str, Any]) -> Experiment:
+def _with(plan: LoadedPlan, values: Mapping[str, Any]) -> LoadedPlan:
     """Returns the plan with other values for keys that its images and networks do not follow."""
     return replace(plan, config=with_settings(plan.config, values)) if values else plan
 

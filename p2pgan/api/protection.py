@@ -1,27 +1,142 @@
-"""Notices that a site's protection gets weaker, and carries its privacy account along."""
+"""What protects a site: the terms that it is told, and the checks that they never get weaker.
 
+Its notes outlast the folders of its runs. They are in the user's folder for the state of programs,
+and only that user can read them.
+"""
+
+import hashlib
 import math
-from collections.abc import Callable, Collection, Iterable, Mapping
+import os
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from p2pgan.api.terms import sends_discriminator
+from platformdirs import user_state_path
+
 from p2pgan.compression.formats import words
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, value_of
-from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.data.types import Say
+from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.files import write_atomic
 from p2pgan.gan.mixture.family import MixtureFamily
+from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.saving import Ledger
 from p2pgan.overlay.group_file import value_text
 from p2pgan.plan import guarantee
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.promise import SUMS_FILES
+from p2pgan.plan.situation import has_own_images
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.text.escaping import shell_word
+from p2pgan.text.escaping import printable, shell_word
+from p2pgan.text.wording import count_text, names_text
 from p2pgan.user_code import is_own
+
+
+class Note:
+    """One text, which is found again by the words that say what it is about."""
+
+    def __init__(self, kind: str, *about: str) -> None:
+        name = hashlib.blake2b(repr(about).encode(), digest_size=16).hexdigest()
+        self.path: Path = user_state_path("p2pgan", appauthor=False) / kind / name
+
+    def read(self) -> str:
+        """Returns the text, or "" if there is none."""
+        with suppress(OSError):
+            return os.fsdecode(self.path.read_bytes())
+        return ""
+
+    def write(self, text: str) -> None:
+        """Replaces the text. Raises `RecordError` if that fails."""
+        with suppress(OSError):  # the write says why
+            self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_atomic(self.path, os.fsencode(text), RecordError)
+
+
+def tell_terms(
+    config: RunConfig, node: str, others: Collection[str], say: Say, *, resumes: bool = False
+) -> None:
+    """Says the terms, unless they are those that this node was last told for these images.
+
+    A node that `resumes` keeps its terms, so it is told only if it never was.
+    """
+    if not has_own_images(config):
+        return
+    note = Note("terms", node, str(Path(config.data or config.dataset).expanduser().absolute()))
+    lines, told = [*map(printable, terms(config, others))], note.read()
+    if told == "\n".join(lines) or (told and resumes):
+        return
+    say("the terms of this site have changed:" if told else "the terms of this site:")
+    for line in lines:
+        say(f"  {line}")
+    with suppress(RecordError):  # the node is then told again
+        note.write("\n".join(lines))
+
+
+def terms(config: RunConfig, others: Collection[str]) -> list[str]:
+    """Returns the terms. They hold for any model, since the sites choose that once they meet."""
+    sites = names_text(sorted(others), len(others)) or "any site that joins"
+    kept = "images, masks" if config.masks else "images"
+    last = " and paths" if config.daemon.readers else ", paths and the log"
+    return [
+        f"leaves this machine, for {sites}: {'; '.join(_sent(config))}",
+        f"stays here: {kept}, patient ids, file names{last}",
+        _guarantee(config),
+        *_lowered_limits(config),
+    ]
+
+
+def sends_discriminator(config: RunConfig) -> bool:
+    """Returns whether other sites get a discriminator that has seen this site's images."""
+    chosen = algorithm(config.algorithm)
+    return "D" in (*chosen.mixed, *chosen.swapped) or (chosen.is_split and config.md.moves)
+
+
+def _sent(config: RunConfig) -> Iterator[str]:
+    if config.privacy.is_on:
+        yield "statistics or weights from its images, with noise added"
+    elif is_own(config.model or "") or is_own(config.algorithm):
+        yield "what your own code shares, which it has learned from this site's images"
+    elif algorithm(config.algorithm).is_split:
+        moves = ", and the discriminator" if sends_discriminator(config) else ""
+        yield f"feedback on generated images, which shows blends of this site's images{moves}"
+    else:
+        nets = "generator and discriminator" if sends_discriminator(config) else "generator"
+        yield f"the weights of the {nets}, which show what this site's images look like"
+    if config.masks:
+        yield "the values and names of its mask labels, and what is learned from the masks"
+    if not config.privacy.is_on:
+        yield "the size, color and gray window of its images, and their rounded numbers"
+    yield "the names of the classes that it trains on"
+    if config.site._pools:
+        yield "the name and number of patients of each smaller class (`site.small_groups`)"
+    if config.score.shared:
+        yield f"blinded statistics of its test images{', with noise added' * config.privacy.is_on}"
+    if readers := config.daemon.readers:
+        yield f"its log, to {'all who may connect' if '*' in readers else names_text(readers)}"
+    yield "its name, address, settings and progress"
+
+
+def _lowered_limits(config: RunConfig) -> Iterator[str]:
+    if (least := config.site.min_patients) < RunConfig().site.min_patients:
+        yield f"a class is learned from as few as {count_text(least, 'patient')}"
+    if config.site.together == "none":
+        yield "each image counts as a patient of its own"
+
+
+def _guarantee(config: RunConfig) -> str:
+    if not config.privacy.is_on:
+        return (
+            "there is no differential privacy, so weights may reveal images; a site can leave at "
+            "any time, but what was learned from it stays"
+        )
+    epsilon = config.privacy.budget or config.privacy.epsilon
+    limit = f"ε = {epsilon:.3g}" if epsilon else f"the noise σ = {config.privacy.noise:.3g}"
+    return f"differential privacy limits what leaves, with {limit}"
+
 
 _TO_PATIENTS: Final = {("auto", "patient"), ("file", "patient")}
 """The changes of `site.together` that cannot split a patient, whatever a site's files are like."""
@@ -117,9 +232,7 @@ def check_not_weaker(config: RunConfig, terms: Mapping[str, Any]) -> None:
             )
 
 
-def carried_account(
-    experiment: Experiment, node: str, past: Iterable[tuple[Path, RunConfig]]
-) -> Account:
+def carried_account(plan: LoadedPlan, node: str, past: Iterable[tuple[Path, RunConfig]]) -> Account:
     """Returns the privacy account that a node takes along into a new edition; empty for none.
 
     Args:
@@ -134,9 +247,9 @@ def carried_account(
             account = {path.name: path.read_bytes() for path in paths}
             with TemporaryDirectory() as trial:
                 write_account(account, Path(trial))
-                ledger = _checked_ledger(experiment, node, Path(trial), config)
+                ledger = _checked_ledger(plan, node, Path(trial), config)
                 if ledger.is_once:
-                    account[_RELEASE] = _resized_release(experiment, ledger, config, folder)
+                    account[_RELEASE] = _resized_release(plan, ledger, config, folder)
             return account
     return {}
 
@@ -146,11 +259,9 @@ def write_account(account: Account, folder: Path) -> None:
         write_atomic(folder / name, content, CheckpointError)
 
 
-def _resized_release(
-    experiment: Experiment, ledger: Ledger, before: RunConfig, folder: Path
-) -> bytes:
+def _resized_release(plan: LoadedPlan, ledger: Ledger, before: RunConfig, folder: Path) -> bytes:
     """Returns the statistics of the run in `folder`, fitted to the present number of sites."""
-    family = MixtureFamily(experiment.model)
+    family = MixtureFamily(plan.model)
     try:
         release = ledger.once(family.blank_release(model_kind(before.model).slots))
     except CheckpointError as error:
@@ -165,14 +276,14 @@ def check_still_private(config: RunConfig) -> None:
         raise ConfigError(message=message, at="privacy", hint=f"set `privacy` as before; {_ANEW}")
 
 
-def _checked_ledger(experiment: Experiment, node: str, trial: Path, before: RunConfig) -> Ledger:
+def _checked_ledger(plan: LoadedPlan, node: str, trial: Path, before: RunConfig) -> Ledger:
     """Opens the copy of an account in the folder `trial`, if the account allows the new run."""
-    config = experiment.config
+    config = plan.config
     was, now = (
         (model_kind(one.model).with_slots(0), one.classes, one.train.conditional)
         for one in (before, config)
     )
-    if (was[0].traits.is_private or experiment.price.is_once) and was != now:
+    if (was[0].traits.is_private or plan.price.is_once) and was != now:
         raise ConfigError(
             message="this site has spent its privacy budget on another model or other classes",
             at="privacy",
@@ -180,7 +291,7 @@ def _checked_ledger(experiment: Experiment, node: str, trial: Path, before: RunC
             f"training that has changed them; {_ANEW}",
         )
     try:
-        ledger = Ledger(experiment, node, trial / guarantee.LEDGER)
+        ledger = Ledger(plan, node, trial / guarantee.LEDGER)
     except ConfigError as error:
         raise error.changed(at="privacy", hint=f"set `privacy` as before; {_ANEW}") from None
     if not ledger.is_once and ledger.left < config.iterations:

@@ -7,8 +7,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from p2pgan.api.changed_images import warn_if_changed
-from p2pgan.api.evaluation import Evaluation
+from p2pgan.api.evaluation import Evaluation, warn_if_changed
 from p2pgan.api.generators import Choice, warn_if_unfinished
 from p2pgan.errors import CheckpointError, ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import write_atomic

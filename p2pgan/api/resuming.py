@@ -6,10 +6,9 @@ from typing import Any, Final, Literal, NamedTuple
 
 from msgspec.structs import replace
 
-from p2pgan.api.briefing import Forecast, is_instant
+from p2pgan.api.briefing import Forecast, check_open_length, is_instant
 from p2pgan.api.planning import Start, prepared
 from p2pgan.api.sources import check_clock
-from p2pgan.api.time_limit import check_open_length
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, config_from, flat, keys, value_of
 from p2pgan.data.types import Say
@@ -18,11 +17,9 @@ from p2pgan.gan.hardware import cores
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import is_family
 from p2pgan.plan.components import Clock
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import unheard
-from p2pgan.plan.private_folder import keep_private
-from p2pgan.plan.resume import stored_config
-from p2pgan.plan.start import versions
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.start import keep_private, stored_config, versions
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.escaping import shell_word
 
@@ -75,7 +72,7 @@ class Resumed(NamedTuple):
                 hint=f"start a new run with `--from {shell_word(self.directory.path)}`, and for "
                 f"that one {error.hint}",
             ) from None
-        if minutes and start_s is not None and isinstance(plan, Experiment):
+        if minutes and start_s is not None and isinstance(plan, LoadedPlan):
             for line in Forecast.of(plan).lines_in(minutes, self.config.iterations, start_s):
                 briefing(line)
         return Start(plan, clock, minutes, start_s=start_s)

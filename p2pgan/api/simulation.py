@@ -1,25 +1,33 @@
-"""`p2pgan.simulate`: an overlay of nodes on this machine, in lockstep or in virtual time."""
+"""`p2pgan.simulate`, and how commands and functions alike run a planned simulation."""
 
+from collections.abc import Callable
 from pathlib import Path
-from typing import Literal, Unpack
+from typing import TYPE_CHECKING, Final, Literal, Unpack
 
 from p2pgan.api.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.api.arguments import read_arguments, with_settings
 from p2pgan.api.grids import recipe_layers
-from p2pgan.api.paths import PathLike, absolute, temporary
-from p2pgan.api.planning import Request, plan_run
-from p2pgan.api.progress import stderr_lines
-from p2pgan.api.remarks import warn
+from p2pgan.api.paths import PathLike, absolute, data_dir, temporary
+from p2pgan.api.planning import Request, Start, plan_run
+from p2pgan.api.progress import round_progress, stderr_lines, virtual_progress
 from p2pgan.api.resuming import resumed
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
-from p2pgan.api.starting import simulated, with_warnings
 from p2pgan.api.tracking import Track, Tracking
 from p2pgan.config.values import check
-from p2pgan.plan.experiment import Experiment
+from p2pgan.data.types import Say
+from p2pgan.plan.images import unheard
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.record.problems import warnings_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results import saved
 from p2pgan.system.signals import deferred_sigterm
+from p2pgan.text.notes import only_warnings, warn
+
+if TYPE_CHECKING:
+    from p2pgan.sim.lockstep.simulation import Simulation
+    from p2pgan.sim.output import Finished
+    from p2pgan.sim.parallel.ranks import Ranks
 
 
 @with_settings
@@ -82,7 +90,7 @@ def simulate(
         layers = recipe_layers(None if recipe is None else str(recipe))
         request = Request.of(given.sources, clock, *layers)
         start = plan_run(request, warn, stderr_lines() if progress else None)
-        if given.images is not None and isinstance(start.plan, Experiment):
+        if given.images is not None and isinstance(start.plan, LoadedPlan):
             given.warn_of_fitting(start.plan.config)
         path = target = temporary(start.plan.config.algorithm) if out is None else absolute(out)
     else:
@@ -96,3 +104,69 @@ def simulate(
     with tracking, deferred_sigterm():
         simulated(start, target, tracking, progress)
     return with_warnings(Run(saved.Run.open(path), given.images))
+
+
+def simulated(
+    start: Start,
+    out: Path | RunDirectory | None,
+    tracking: Tracking | None = None,
+    is_shown: bool = True,
+    ranks: "Ranks | None" = None,
+    watch: "Callable[[Simulation], None]" = lambda simulation: None,
+) -> "Finished":
+    """Runs a plan in lockstep or in virtual time, with a progress bar if it `is_shown`.
+
+    Args:
+        out: the path for a new run, or a `RunDirectory` to resume.
+        watch: is called after every round in lockstep.
+    """
+    plan = start.plan
+    if isinstance(plan, LoadedPlan) and (ranks is None or ranks.is_first):
+        say = stderr_lines() if is_shown else only_warnings
+        for line in plan._place.lines():
+            say(line)
+    if start.clock == "virtual":
+        return _in_virtual_time(start, out, tracking, is_shown)
+    from p2pgan.sim.lockstep.run import simulate  # a run imports only its own simulator
+    from p2pgan.sim.lockstep.time_limit import WallLimit
+
+    assert isinstance(plan, LoadedPlan), "only virtual time has stand-ins"
+    limit = WallLimit(start.minutes or 0, start.start_s)
+    with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
+
+        def after_round(simulation: "Simulation") -> None:
+            watch(simulation)
+            limit.after_round(simulation)
+            on_round(simulation)
+
+        return simulate(plan, data_dir(), out, after_round, on_interrupt, ranks)
+
+
+def _in_virtual_time(
+    start: Start, out: Path | RunDirectory | None, tracking: Tracking | None, is_shown: bool
+) -> "Finished":
+    from p2pgan.sim.virtual import replay
+    from p2pgan.sim.virtual.run import simulate
+
+    with virtual_progress(is_shown=is_shown, tracking=tracking) as (on_progress, on_interrupt):
+        if isinstance(out, RunDirectory):
+            return replay.resume(start.plan, data_dir(), out, on_progress, on_interrupt)
+        return simulate(start.plan, data_dir(), out, on_progress, on_interrupt, start.name)
+
+
+_REMARKS: Final = ("young", "lagging", "unknown_classes", "small_share")
+"""The problems of many a short trial run. Sampling from such a run warns of what it lacks."""
+
+
+def with_warnings(run: Run, remark: Say = unheard) -> Run:
+    """Issues the warnings of a run that has just ended, and returns the run.
+
+    Mere remarks go to `remark` instead.
+    """
+    problems = run.outcome.problems if run.outcome else []
+    remarks = warnings_of(one for one in problems if one.code in _REMARKS)
+    for line in run.summary["warnings"]:
+        (remark if line in remarks else warn)(f"warning: {line}")
+    if run.interrupted:
+        warn(f"interrupted; what was trained so far is in {run.path}")
+    return run

@@ -9,24 +9,24 @@ from p2pgan.api.arguments import read_arguments, with_settings
 from p2pgan.api.paths import PathLike, absolute, temporary
 from p2pgan.api.planning import Request, plan_run
 from p2pgan.api.progress import stderr_lines
-from p2pgan.api.remarks import only_warnings, warn
 from p2pgan.api.resuming import resumed
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
+from p2pgan.api.simulation import simulated, with_warnings
 from p2pgan.api.sources import Sources
-from p2pgan.api.starting import simulated, with_warnings
 from p2pgan.api.tracking import Tracking
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.protocol.stopping import Chore
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results import saved, sheets
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.system.signals import deferred_sigterm
+from p2pgan.text.notes import only_warnings, warn
 
 LENGTH: Final = ({"minutes": 10.0}, "train")
 """How long it trains, unless the user gives a length."""
@@ -94,7 +94,7 @@ def train_sites(
         request = Request.of(sources, "lockstep", LENGTH)
         _check_trains_images(request.config)
         start = plan_run(request, say if is_shown else warn, say, start_s)
-    assert isinstance(start.plan, Experiment)
+    assert isinstance(start.plan, LoadedPlan)
     previews = _Previews(say)
     finished = simulated(start, place, tracking, is_shown, watch=previews.after_round)
     previews.draw()
@@ -125,7 +125,7 @@ class _Previews:
         """Saves the picture of the latest generator."""
 
     def after_round(self, simulation: Simulation) -> None:
-        plan, start_s = simulation.experiment, time.monotonic()
+        plan, start_s = simulation.plan, time.monotonic()
         self.draw = lambda: sheets.draw_preview(plan, simulation.directory, simulation.generator)
         is_first, self._is_first = self._is_first, False
         if is_first or (self._chore.is_due(start_s) and simulation.round < plan.rounds):

@@ -17,7 +17,7 @@ from p2pgan.api.sources import Sources
 from p2pgan.cli.completion import assignments, values_of
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import DataOption, JsonOption, TrackOption, with_sources
-from p2pgan.cli.recipes import RecipeArgument
+from p2pgan.cli.simulate import RecipeArgument
 from p2pgan.cli.terminal import say
 from p2pgan.comparison.cluster.options import Cluster, cluster_from
 from p2pgan.config.run import RunConfig

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from p2pgan.api.tracking import Tracking
     from p2pgan.config.run import RunConfig
     from p2pgan.daemon.up.processes import Progress
-    from p2pgan.plan.experiment import Experiment
+    from p2pgan.plan.loaded import LoadedPlan
     from p2pgan.record.rundir import RunDirectory
 
 
@@ -95,7 +95,7 @@ def up(
 
 def _config_and_directory(
     sources: Sources, out: Path | None, resume: Path | None
-) -> "tuple[RunConfig | Experiment, RunDirectory | None]":
+) -> "tuple[RunConfig | LoadedPlan, RunDirectory | None]":
     """Returns the configuration for `p2pgan up`, and the run directory if `resume` names one.
 
     Raises:
@@ -105,10 +105,10 @@ def _config_and_directory(
     if resume is None:
         from p2pgan.api.planning import Request, plan_run
         from p2pgan.cli.terminal import say
-        from p2pgan.plan.experiment import Experiment
+        from p2pgan.plan.loaded import LoadedPlan
 
         plan = plan_run(Request.of(sources, "daemons"), say, say).plan
-        assert isinstance(plan, Experiment)
+        assert isinstance(plan, LoadedPlan)
         return plan, None
     from p2pgan.daemon.up.supervisor import config_of
     from p2pgan.record.rundir import RunDirectory

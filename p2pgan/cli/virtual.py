@@ -7,7 +7,7 @@ import typer
 from rich.console import Console
 
 from p2pgan.api.planning import Start, prepared
-from p2pgan.api.starting import simulated
+from p2pgan.api.simulation import simulated
 from p2pgan.api.tracking import Tracking
 from p2pgan.cli.ending import exit_unless_well, print_ending
 from p2pgan.errors import ConfigError

@@ -18,7 +18,7 @@ from p2pgan.comparison.ranking import (
 )
 from p2pgan.comparison.read import FinalRecord, GridResults, Group, Row, labeled, read, with_pools
 from p2pgan.comparison.tables import omissions_text, overview, to_csv, to_document, to_markdown
-from p2pgan.config.uncertainty import FEW_TESTS
+from p2pgan.config.scorers import FEW_TESTS
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.gan.sampler import Sampler, with_masks
 from p2pgan.paper import publish

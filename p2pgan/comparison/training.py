@@ -14,7 +14,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.gan.scoring.utility import Accuracy, Labels, guesses, trained_classifier
 from p2pgan.pixels import ImagesU8
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.situation import has_own_images
 from p2pgan.record.rundir import RunDirectory
@@ -31,7 +31,7 @@ Step = Simulation | virtual.Progress
 """How far a run has come: after a round in lockstep, or at a report of virtual time."""
 
 
-def prepared(planned: PlannedRun, data_dir: Path) -> Experiment:
+def prepared(planned: PlannedRun, data_dir: Path) -> LoadedPlan:
     """Returns the run with its automatic settings filled in.
 
     Raises:
@@ -41,13 +41,13 @@ def prepared(planned: PlannedRun, data_dir: Path) -> Experiment:
         return lockstep.prepared(planned.config, data_dir)
     plan = virtual.prepared(planned.config, data_dir)
     virtual.physics_of(plan, plan.system.with_hubs(plan.overlay))  # reads speeds and sessions
-    assert isinstance(plan, Experiment), "a comparison trains networks"
+    assert isinstance(plan, LoadedPlan), "a comparison trains networks"
     return plan
 
 
 def train(
     cell: Cell,
-    run: RunConfig | Experiment,
+    run: RunConfig | LoadedPlan,
     data_dir: Path,
     out: Path,
     on_step: Callable[[Step], None],
@@ -110,7 +110,7 @@ def _samples(run: Run, node: str, like: Labels, count: int) -> tuple[ImagesU8, L
     return synthetic_set(sampler, known if len(known) else like, count)
 
 
-def _accuracy(plan: Experiment, sets: Sequence[tuple[ImagesU8, Labels]], count: int) -> float:
+def _accuracy(plan: LoadedPlan, sets: Sequence[tuple[ImagesU8, Labels]], count: int) -> float:
     """Trains a classifier on `count` images, equally many from each set, and tests it."""
     data, rng = plan.dataset, stream(plan.config.seed, EVERYONE, "utility")
     chosen = [rng.permutation(len(labels))[: -(-count // len(sets))] for _, labels in sets]

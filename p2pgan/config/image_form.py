@@ -107,7 +107,7 @@ PLANES: Final = ("sagittal", "coronal", "axial")
 """The planes across the axes that point right, forward and up."""
 
 
-class Plan(NamedTuple):
+class ReadingPlan(NamedTuple):
     """The choices that all images of a data set share, and that no other setting holds."""
 
     windows: Mapping[str, Window]
@@ -133,7 +133,7 @@ def window_of(text: str) -> Window | None:
     return Window(black, white) if "..." not in text and 0 < white - black < math.inf else None
 
 
-def plan_of(text: str) -> Plan | None:
+def plan_of(text: str) -> ReadingPlan | None:
     """Parses a plan such as `ct=-160..240 slices=axial`. Returns `None` if it is malformed."""
     windows, plane = {}, ""
     for word in text.split():
@@ -144,4 +144,4 @@ def plan_of(text: str) -> Plan | None:
             windows[key] = window
         else:
             return None
-    return Plan(windows, plane)
+    return ReadingPlan(windows, plane)

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from p2pgan.config.image_form import COMMON_READING, Plan, plan_of
+from p2pgan.config.image_form import COMMON_READING, ReadingPlan, plan_of
 from p2pgan.config.mask_labels import MASK_KEYS
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, merge, nested, value_of
@@ -43,5 +43,5 @@ def for_other_site(settings: Mapping[str, Any]) -> dict[str, Any]:
     if "site.units" not in common:
         plan = plan_of(common.pop("site.plan", ""))
         if plan and plan.plane:
-            common["site.plan"] = str(Plan({}, plan.plane))
+            common["site.plan"] = str(ReadingPlan({}, plan.plane))
     return common

@@ -10,9 +10,16 @@ from typing import Annotated, Final, Literal
 
 from msgspec.structs import force_setattr
 
-from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.daemon import DaemonConfig, LogConfig, MembershipConfig
-from p2pgan.config.exchange import CodecConfig, ExchangeConfig, GateConfig, SwapConfig
+from p2pgan.config.exchange import (
+    CodecConfig,
+    CoordinatorConfig,
+    ExchangeConfig,
+    FederatedConfig,
+    GateConfig,
+    SplitConfig,
+    SwapConfig,
+)
 from p2pgan.config.mask_labels import Meaning
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.scorers import ACCURACY, usual_scorer

@@ -1,4 +1,4 @@
-"""The names of sites whose nodes have numbers as ids."""
+"""What all layers know of sites: their names, those that take no calls, and a group's editions."""
 
 from collections.abc import Collection, Mapping
 from pathlib import PurePath
@@ -43,3 +43,13 @@ def unlike_ids(names: dict[str, str]) -> dict[str, str]:
 def node_of(names: Mapping[str, str], given: str) -> str:
     """Returns the id of the site that is called `given` in `names`, or else `given` itself."""
     return next((node for node, name in names.items() if name == given), given)
+
+
+DIALS_OUT = ".dials-out.invalid"
+"""The end of the host name of a site that takes no calls. Such a name never resolves."""
+
+
+def edition_number(code: str) -> int:
+    """Returns the number in the code of a group file's edition, or 0 if it is no such code."""
+    number = code.partition("-")[0]
+    return int(number) if number.isdecimal() else 0

@@ -11,15 +11,40 @@ from typing import Any, Final, Literal, get_args, get_origin
 import msgspec
 import tomli_w
 
+from p2pgan.config.image_form import ReadingPlan, plan_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
-from p2pgan.config.told_form import form_to_tell
+from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import IF_SET, LOCAL, declared
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.stored.settings import GONE, current
 from p2pgan.text.decoding import decode, syntax_hint
 from p2pgan.text.numbers import GROUPED
 from p2pgan.user_code import OWN, identity, is_own
+
+_NAMES: Final = ("fit", "aspect", "units", "window", "plan")
+
+
+def form_to_tell(site: SiteConfig) -> dict[str, Any]:
+    """Returns the table `site` for a newcomer, without the keys that have their plain values.
+
+    Gray windows are told only with the units that they lead to. Otherwise each site has its own.
+    """
+    form = {"fit": site.fit, "aspect": site.aspect, "units": site.units}
+    if site.units:
+        plan = plan_of(site.plan or "") or ReadingPlan({})
+        form |= {"window": site.window, "plan": str(ReadingPlan(plan.windows)) or None}
+    return {name: value for name, value in form.items() if value != getattr(SiteConfig(), name)}
+
+
+def told_form(told: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the form among a run's `told` settings, by dotted key, with the implied values."""
+    implied: dict[str, Any] = {"site.fit": SiteConfig().fit}
+    if "site.units" in told:
+        implied["site.window"] = SiteConfig().window
+    keys = (f"site.{name}" for name in _NAMES)
+    return implied | {key: told[key] for key in keys if key in told}
+
 
 RUN_TABLE = "run"
 """The table of `run.toml` that identifies the run. The other tables are configuration."""

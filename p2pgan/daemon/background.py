@@ -26,7 +26,7 @@ from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.process import ABORTED, run_node
 from p2pgan.daemon.startup import Launch, Say
 from p2pgan.errors import P2PGanError
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.protocol import events as ev
 from p2pgan.temporary import exit_at_once
 
@@ -54,7 +54,7 @@ class Background:
     def __init__(
         self,
         launch: Launch,
-        plan: Experiment,
+        plan: LoadedPlan,
         say: Say,
         beside: AbstractContextManager[object] | None = None,
     ) -> None:
@@ -127,7 +127,7 @@ class _Daemon:
     it fails, and finally `None`.
     """
 
-    def __init__(self, launch: Launch, plan: Experiment, pipe: Connection) -> None:
+    def __init__(self, launch: Launch, plan: LoadedPlan, pipe: Connection) -> None:
         self._launch, self._plan, self._pipe = launch, plan, pipe
         self._sending, self._steering = threading.Lock(), threading.Lock()
         self._loop: NodeLoop | None = None

@@ -30,10 +30,16 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.private_folder import keep_private
-from p2pgan.plan.resume import extend_daemons, extended, stored_config
-from p2pgan.plan.start import commit, start_of, versions
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.start import (
+    commit,
+    extend_daemons,
+    extended,
+    keep_private,
+    start_of,
+    stored_config,
+    versions,
+)
 from p2pgan.record.parts import is_there
 from p2pgan.record.reader import skimmed
 from p2pgan.record.rundir import EARLIER, RunDirectory, withdrawn, write_text_atomic
@@ -86,7 +92,7 @@ TOLD_KEYS: Final = 3
 """Maximum number of differing settings that an error message lists."""
 
 
-def run_name(plan: Experiment) -> str:
+def run_name(plan: LoadedPlan) -> str:
     """Returns the default name of a run; equal settings and overlays give equal names."""
     config, overlay = plan.config, plan.overlay
     edges = sorted(map(sorted, overlay.graph.edges))
@@ -104,7 +110,7 @@ def run_name(plan: Experiment) -> str:
 
 
 def share_directory(
-    plan: Experiment, path: Path, run: str, node: str, *, resume: bool = False
+    plan: LoadedPlan, path: Path, run: str, node: str, *, resume: bool = False
 ) -> RunDirectory:
     """Creates or reuses the run directory for a node that the user starts by hand.
 
@@ -178,7 +184,7 @@ def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:
 
 
 def join_directory(
-    plan: Experiment, directory: RunDirectory, run: str, node: str, *, resume: bool
+    plan: LoadedPlan, directory: RunDirectory, run: str, node: str, *, resume: bool
 ) -> RunDirectory:
     """Creates or reuses the run directory for a node that joins a run in progress.
 
@@ -257,7 +263,7 @@ def _holds_only_beginnings(directory: RunDirectory) -> bool:
     return all(name == first or name.endswith(".part") for name in names)
 
 
-def _make_shared(plan: Experiment, directory: RunDirectory, run: str) -> None:
+def _make_shared(plan: LoadedPlan, directory: RunDirectory, run: str) -> None:
     """Creates the run directory, tolerating another node that creates it at the same time."""
     claim(directory)
     keep_private(plan.config, directory)
@@ -266,7 +272,7 @@ def _make_shared(plan: Experiment, directory: RunDirectory, run: str) -> None:
         _write_run_toml(plan, directory, run)
 
 
-def _write_run_toml(plan: Experiment, directory: RunDirectory, run: str) -> None:
+def _write_run_toml(plan: LoadedPlan, directory: RunDirectory, run: str) -> None:
     """Creates `run.toml`. Of nodes that do so at once the first wins, since each relies on it."""
     about = {"name": run, "format": FORMAT, "versions": versions(), "commit": commit() or ""}
     config = plan.config

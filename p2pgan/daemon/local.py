@@ -13,7 +13,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, all_settings, flat, merge, nested, read_settings
 from p2pgan.data.types import Say
 from p2pgan.errors import RecordError
-from p2pgan.plan.resume import stored_config
+from p2pgan.plan.start import stored_config
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 
 _OWN: Final = {*LOCAL_KEYS, "dataset", "batch_size", "train.precision"}

@@ -16,7 +16,7 @@ from p2pgan.daemon.startup import Launch, Say, earlier_records, restores_checkpo
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.node.results import new_facts
 from p2pgan.node.saving import Resumption
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import attacks, first_record
 from p2pgan.protocol.instructions import Record
 from p2pgan.record import schema
@@ -38,7 +38,7 @@ _SILENCE_S: Final = 60.0
 """A round is told once the run has advanced by the share `_STEP`, or after this time."""
 
 
-def plan_line(plan: Experiment, node: str, neighbors: Sequence[str]) -> str:
+def plan_line(plan: LoadedPlan, node: str, neighbors: Sequence[str]) -> str:
     """Returns the line that says what a node is about to do."""
     config = plan.config
     if config.minutes:
@@ -189,7 +189,7 @@ class Log:
             now = time.monotonic()
             self._paid_s = max(now, self._paid_s) + _COST * (now - begun_s)
 
-    def begin(self, launch: Launch, plan: Experiment, resumption: Resumption | None) -> None:
+    def begin(self, launch: Launch, plan: LoadedPlan, resumption: Resumption | None) -> None:
         """Writes the records that open the log each time the node starts."""
         self._progress = Progress(launch.config, time.monotonic)
         if launch.config.membership.preset in ("auto", "lan"):
@@ -207,7 +207,7 @@ class Log:
         )
         self._write(restored, clock=0)
 
-    def expect(self, neighbors: Iterable[str], launch: Launch, plan: Experiment) -> None:
+    def expect(self, neighbors: Iterable[str], launch: Launch, plan: LoadedPlan) -> None:
         """Starts collecting the facts that decide the node's outcome, with those in its log."""
         self._node, self._facts = launch.node, new_facts(plan, {launch.node: [*neighbors]})
         self._facts.is_daemon = True

@@ -10,7 +10,7 @@ from queue import SimpleQueue
 from typing import Final, NamedTuple, Self
 
 from p2pgan.config.daemon import DaemonConfig
-from p2pgan.config.editions import edition_number
+from p2pgan.config.sites import edition_number
 from p2pgan.daemon.network.names import ONLY_DIALS_OUT
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, P2PGanError, TransportError

@@ -41,11 +41,11 @@ from p2pgan.node.roles import assemble
 from p2pgan.node.tape import Tape, TapeHeader
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.group_file import dials_out
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.inheritance import StartFile
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.private_folder import keep_private
 from p2pgan.plan.promise import notice, recorded
+from p2pgan.plan.start import keep_private
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.links.handover import Giver
 from p2pgan.record.problems import next_command, outcome_lines, warnings_of
@@ -82,7 +82,7 @@ Steering = Callable[[NodeLoop], AbstractContextManager[None]]
 def run_node(
     launch: Launch,
     say: Say,
-    plan: Experiment | None = None,
+    plan: LoadedPlan | None = None,
     reached: Reached = unwatched,
     steering: Steering | None = None,
 ) -> int:
@@ -107,7 +107,7 @@ def run_node(
 
 
 def _run_locked(
-    launch: Launch, say: Say, plan: Experiment, reached: Reached, steering: Steering
+    launch: Launch, say: Say, plan: LoadedPlan, reached: Reached, steering: Steering
 ) -> int:
     plan = with_secret(plan)
     directory = RunDirectory(launch.directory)
@@ -185,7 +185,7 @@ def _run_locked(
     return log.outcome.status
 
 
-def _stop_if_diverged(launch: Launch, plan: Experiment, loop: NodeLoop, health: Health) -> None:
+def _stop_if_diverged(launch: Launch, plan: LoadedPlan, loop: NodeLoop, health: Health) -> None:
     """Asks the node to stop if its training has diverged.
 
     A coordinator's worker keeps running, since the next model that it receives may be sound.
@@ -207,7 +207,7 @@ def _log_server(launch: Launch, directory: RunDirectory, transport: Transport) -
     return LogServer(log, launch.node, launch.run, readers, transport.wake)
 
 
-def with_secret(plan: Experiment) -> Experiment:
+def with_secret(plan: LoadedPlan) -> LoadedPlan:
     """Returns the plan with a secret random seed added, if it uses differential privacy.
 
     Batches and noise are then drawn from that seed. The run's own seed would not do: all nodes know
@@ -254,7 +254,7 @@ def _ready_line(launch: Launch, transport: Transport) -> str:
     )
 
 
-def _tell(outcome: RunOutcome, ended: Ended, launch: Launch, plan: Experiment, say: Say) -> None:
+def _tell(outcome: RunOutcome, ended: Ended, launch: Launch, plan: LoadedPlan, say: Say) -> None:
     """Prints the node's last lines, apart from an error that `_raise_error` raises."""
     is_raised = outcome.state == "failed"
     told = (one for one in outcome.problems if not (is_raised and one.text == ended.failure))

@@ -26,8 +26,8 @@ from p2pgan.node.members import KnownMembers
 from p2pgan.node.saving import NodePlace, Resumption, write_checkpoint
 from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.private_folder import is_private
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.start import is_private
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, VectorReceived
@@ -77,7 +77,7 @@ class Launch:
     """What a node that is started by hand stores for `--resume`, once its start has succeeded."""
 
 
-def check_addresses(plan: Experiment, overlay: Overlay, node: str, address: str | None) -> None:
+def check_addresses(plan: LoadedPlan, overlay: Overlay, node: str, address: str | None) -> None:
     """Checks that a node and all its neighbors have addresses.
 
     Raises:
@@ -88,7 +88,7 @@ def check_addresses(plan: Experiment, overlay: Overlay, node: str, address: str 
 
 
 def place_of(
-    launch: Launch, plan: Experiment, keys: Keyring | None, reached: Reached, say: Say
+    launch: Launch, plan: LoadedPlan, keys: Keyring | None, reached: Reached, say: Say
 ) -> NodePlace:
     """Returns a starting node's identity, keys and checkpoint path.
 
@@ -126,7 +126,7 @@ def _has_taken_part(launch: Launch) -> bool:
     return any(isinstance(record.body, VectorReceived) for record in records)
 
 
-def restores_checkpoint(launch: Launch, plan: Experiment) -> bool:
+def restores_checkpoint(launch: Launch, plan: LoadedPlan) -> bool:
     """Returns whether the node should load its own checkpoint at startup.
 
     A resumed worker does not, since it gets its state from the coordinator.
@@ -183,7 +183,7 @@ def key_folder(
     return local_keys([node, *overlay.neighbors(node)])
 
 
-def known_members(launch: Launch, plan: Experiment, overlay: Overlay) -> KnownMembers:
+def known_members(launch: Launch, plan: LoadedPlan, overlay: Overlay) -> KnownMembers:
     """Returns the members that the node knows at startup."""
     shared = told_settings(plan.config)
     address = launch.advertised or _new_address(launch, overlay)

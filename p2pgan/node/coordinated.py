@@ -27,7 +27,7 @@ from p2pgan.node.vectors import (
     of_networks,
     of_updates,
 )
-from p2pgan.node.work import md_joint
+from p2pgan.node.work import md_gan
 from p2pgan.node.work.fl_gan import (
     AsyncModelWork,
     MaskedModelWork,
@@ -36,7 +36,7 @@ from p2pgan.node.work.fl_gan import (
     UpdateWork,
 )
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.plan.md_joint import JointPayloads
 from p2pgan.plan.updates import most_update_bytes
@@ -61,7 +61,7 @@ from p2pgan.types import COORDINATOR
 class _FlGan:
     """Builds the FL-GAN-specific parts of a coordinator or a worker."""
 
-    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+    def __init__(self, plan: LoadedPlan, place: NodePlace) -> None:
         self.plan, self.place = plan, place
         self._config = plan.config.fl
         self.is_plain = self.is_plain_at_workers = plan.is_plain
@@ -115,7 +115,7 @@ class _FlGan:
 class _MdGan:
     """Builds the MD-GAN-specific parts of a coordinator or a worker."""
 
-    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+    def __init__(self, plan: LoadedPlan, place: NodePlace) -> None:
         self.plan, self.place = plan, place
         self._parties = Parties(plan)
         self.is_plain = plan.is_plain
@@ -171,7 +171,7 @@ class _MdGan:
 class _JointMdGan(_MdGan):
     """Builds MD-GAN's parts for a `joint-` model, whose payloads hold more than images."""
 
-    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+    def __init__(self, plan: LoadedPlan, place: NodePlace) -> None:
         super().__init__(plan, place)
         self.is_plain = self.is_plain_at_workers
 
@@ -180,34 +180,34 @@ class _JointMdGan(_MdGan):
         return payloads.batches_bytes, payloads.feedback_bytes
 
     def coordinator_gate(self) -> Inspection:
-        return md_joint.coordinator_gate(self._parties)
+        return md_gan.coordinator_gate(self._parties)
 
     def worker_gate(self) -> Inspection:
-        return md_joint.worker_gate(self._parties)
+        return md_gan.worker_gate(self._parties)
 
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
-        return partial(md_joint.JointGeneratorWork, self._parties, self.place), {}
+        return partial(md_gan.JointGeneratorWork, self._parties, self.place), {}
 
     def worker_work(self) -> NodeWork:
-        return md_joint.JointCriticWork(self._parties, self.place)
+        return md_gan.JointCriticWork(self._parties, self.place)
 
 
 _System = _FlGan | _MdGan
 
 
-def _system_of(plan: Experiment, place: NodePlace) -> _System:
+def _system_of(plan: LoadedPlan, place: NodePlace) -> _System:
     if not plan.algorithm.is_split:
         return _FlGan(plan, place)
     return (_JointMdGan if plan.model.kind.is_joint else _MdGan)(plan, place)
 
 
-def machine_inputs(plan: Experiment, place: NodePlace, known: KnownMembers | None) -> MachineInputs:
+def machine_inputs(plan: LoadedPlan, place: NodePlace, known: KnownMembers | None) -> MachineInputs:
     """Returns the settings for the state machine of a coordinator or a worker."""
     role = _coordinator if place.node == COORDINATOR else _worker
     return role(_system_of(plan, place), known)
 
 
-def work_of(plan: Experiment, place: NodePlace) -> tuple[Callable[[], NodeWork], Snapshot]:
+def work_of(plan: LoadedPlan, place: NodePlace) -> tuple[Callable[[], NodeWork], Snapshot]:
     """Returns a factory for the object that runs a coordinator's or worker's jobs.
 
     The second result holds the weights that the node may send before it has run any job. It is
@@ -244,7 +244,7 @@ def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
     return MachineInputs(settings)
 
 
-def _pacing(plan: Experiment) -> Pacing:
+def _pacing(plan: LoadedPlan) -> Pacing:
     """Returns how slow workers are treated.
 
     Some rules work on the answers to one request together, so they need most workers in a round.

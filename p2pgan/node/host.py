@@ -12,8 +12,8 @@ from typing import Any, Final, NamedTuple, Protocol
 from msgspec.structs import replace
 
 from p2pgan.errors import P2PGanError
-from p2pgan.node.differences import Differences
 from p2pgan.node.jobs import Job, JobDone
+from p2pgan.node.vectors import Differences
 from p2pgan.node.wire import Tallies
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple, NoReturn
 
-from p2pgan.config.uncertainty import Uncertainty
+from p2pgan.config.scorers import Uncertainty
 from p2pgan.errors import CheckpointError, RemoteProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do

@@ -12,8 +12,8 @@ from p2pgan.node.members import (
 )
 from p2pgan.node.saving import NodePlace, SealedState, positions, set_positions
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.settings import (
     NodeSettings,
@@ -38,7 +38,7 @@ class MachineInputs(NamedTuple):
     seal: Callable[[bytes], bytes] = lambda state: state
 
 
-def neighbors_of(plan: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...]:
+def neighbors_of(plan: Plan, overlay: Overlay, node: str) -> tuple[str, ...]:
     """Returns the nodes that a node connects to, in the run's order."""
     if not plan.system.hubs:
         exchanges = plan.algorithm.groups or plan.config.final != "none"
@@ -56,7 +56,7 @@ def sealing(place: NodePlace, streams: Sequence[np.random.Generator]) -> Callabl
     return lambda state: SealedState(machine=state, draws=positions(streams)).encode()
 
 
-def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
+def identity_of(plan: Plan, place: NodePlace) -> Identity:
     """Returns the identity that a node presents in a handshake."""
     # With partial views, the overlay is only a start, and each newcomer has one of its own.
     of_views = ("overlay", "nodes") if plan.config.membership.views == "partial" else ()
@@ -69,13 +69,13 @@ def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
         images=plan.images_told,
         classes=plan.classes_told,
         outline=plan.model.outline,
-        settings=plan.listed_settings if isinstance(plan, Experiment) else (),
+        settings=plan.listed_settings if isinstance(plan, LoadedPlan) else (),
         scorer=plan.scorer_name if plan.sums_bytes else "",
         may_differ=None if plan.system.hubs else may_differ,  # a coordinator has a digest
     )
 
 
-def sum_settings(plan: RunPlan, place: NodePlace, *, ways: int) -> SumSettings | None:
+def sum_settings(plan: Plan, place: NodePlace, *, ways: int) -> SumSettings | None:
     """Returns the settings for securely summing the statistics of all nodes' test images.
 
     The sum allows an FID against everyone's data. The result is `None` if the run does not share

@@ -41,10 +41,10 @@ from p2pgan.node.tape import (
 )
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay, assemble
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import without_images
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.merging import with_schedule
 from p2pgan.plan.plan import model_of
-from p2pgan.plan.scheduled import with_schedule
 from p2pgan.plan.start import versions
 from p2pgan.plan.systems import system_of
 from p2pgan.protocol.build import machine_of
@@ -264,13 +264,13 @@ def machine(header: TapeHeader, ask: Ask) -> Machine:
     )
 
 
-def _plan(header: TapeHeader, overlay: Overlay) -> Experiment:
+def _plan(header: TapeHeader, overlay: Overlay) -> LoadedPlan:
     """Rebuilds the plan from a recording's header, without loading any images."""
     config = msgspec.convert(header.config, RunConfig)
     pair, chosen = model_of(config), algorithm(config.algorithm)
     data = without_images(header.data, pair.image_shape).dataset
     workers = system_of(config, chosen).without_hubs(overlay)
-    run = Experiment(
+    run = LoadedPlan(
         *with_schedule(config, chosen, workers), workers, pair, data, shards={}, whole=data
     )
     if header.gives_sums is None:
@@ -279,7 +279,7 @@ def _plan(header: TapeHeader, overlay: Overlay) -> Experiment:
     return replace(run, tests={header.node: np.arange(images)})
 
 
-def _resumption(header: TapeHeader, plan: Experiment) -> Resumption | None:
+def _resumption(header: TapeHeader, plan: LoadedPlan) -> Resumption | None:
     """Returns the saved state that the recorded node resumed from, or `None` if it started anew.
 
     The network weights in it are placeholders, since a recording does not store weights.

@@ -12,13 +12,13 @@ from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.mixing.averaging import consensus_distance
 from p2pgan.node.machine_inputs import neighbors_of
-from p2pgan.node.partial_views import has_partial_views
+from p2pgan.node.members import has_partial_views
 from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import ledger_beside
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.guarantee import read_ledger
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.md_gan import Parties
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.record.outcome import Facts
 from p2pgan.record.rundir import RunDirectory, records_of, skimmed
 from p2pgan.record.schema import Agreed, Problem, Scores, VectorSent
@@ -38,7 +38,7 @@ class Simulated(NamedTuple):
 
 
 def sum_up(
-    plan: RunPlan,
+    plan: Plan,
     directory: RunDirectory,
     *,
     wall_s: float,
@@ -60,7 +60,7 @@ def sum_up(
     """
     logged, history = read_summary(directory)
     busy_s, counted = simulated or Simulated()
-    if isinstance(plan, Experiment):
+    if isinstance(plan, LoadedPlan):
         plan.read_local_states({node: directory.checkpoint(node) for node in plan.nodes})
     if plan.attackers:
         honest = {*plan.honest, COORDINATOR}
@@ -118,7 +118,7 @@ def sum_up(
     }
 
 
-def new_facts(plan: RunPlan, neighbors: Mapping[str, Sequence[str]]) -> Facts:
+def new_facts(plan: Plan, neighbors: Mapping[str, Sequence[str]]) -> Facts:
     """Returns the facts of a run before its first record, given the nodes' neighbors."""
     # A worker's coordinator judges its part in the run.
     awaited = {node: peers for node, peers in neighbors.items() if plan.system.is_owner(node)}
@@ -127,7 +127,7 @@ def new_facts(plan: RunPlan, neighbors: Mapping[str, Sequence[str]]) -> Facts:
     return facts
 
 
-def _logged_facts(plan: RunPlan, directory: RunDirectory) -> Facts:
+def _logged_facts(plan: Plan, directory: RunDirectory) -> Facts:
     overlay = whole_overlay(plan)
     facts = new_facts(plan, {node: neighbors_of(plan, overlay, node) for node in overlay.nodes})
     for record in skimmed(directory):
@@ -135,14 +135,14 @@ def _logged_facts(plan: RunPlan, directory: RunDirectory) -> Facts:
     return facts
 
 
-def epsilon_of(plan: RunPlan, directory: RunDirectory) -> float | None:
+def epsilon_of(plan: Plan, directory: RunDirectory) -> float | None:
     """Returns the largest ε in the nodes' privacy ledgers, or `None` if there are none."""
     ledgers = [read_ledger(ledger_beside(directory.checkpoint(node))) for node in plan.nodes]
     delta = plan.config.privacy.delta
     return max((epsilon(spent, delta) for spent in ledgers if spent), default=None)
 
 
-def last_step(plan: RunPlan, directory: RunDirectory, rounds: int) -> LastStep | None:
+def last_step(plan: Plan, directory: RunDirectory, rounds: int) -> LastStep | None:
     """Returns the outcome of the final step (`--final`), or `None` if no node completed it.
 
     `rounds` is the number of training rounds that came before that step.
@@ -175,7 +175,7 @@ def last_step(plan: RunPlan, directory: RunDirectory, rounds: int) -> LastStep |
 
 
 def consensus(
-    plan: RunPlan, directory: RunDirectory, counted: Collection[str] | None = None
+    plan: Plan, directory: RunDirectory, counted: Collection[str] | None = None
 ) -> dict[Net, float]:
     """Returns how far the nodes' saved weights are from each other, for each network.
 
@@ -189,7 +189,7 @@ def consensus(
     nodes = [node for node in plan.nodes if counted is None or node in counted]
     model = plan.model
     if "G" not in nets:
-        assert isinstance(plan, Experiment), "discriminators without data"
+        assert isinstance(plan, LoadedPlan), "discriminators without data"
         parties = Parties(plan)
         model = parties.model(0)
         nodes = [node for node in nodes if directory.checkpoint(node).is_file()]
@@ -202,7 +202,7 @@ def consensus(
     return {net: consensus_distance(torch.stack([v[net] for v in saved])) for net in nets}
 
 
-def quality(plan: RunPlan, directory: RunDirectory) -> dict[str, Quality]:
+def quality(plan: Plan, directory: RunDirectory) -> dict[str, Quality]:
     """Measures the final image quality of the nodes' saved generators, and returns it by node.
 
     Only the nodes selected for this measurement are included, if they have a checkpoint. The result
@@ -210,7 +210,7 @@ def quality(plan: RunPlan, directory: RunDirectory) -> dict[str, Quality]:
     """
     if not plan.config.score.final_samples:
         return {}
-    assert isinstance(plan, Experiment), "quality needs real networks and data"
+    assert isinstance(plan, LoadedPlan), "quality needs real networks and data"
     measured = plan.system.owners(plan.scoring.measured_nodes)
     saved = {node: directory.checkpoint(node) for node in measured}
     return {

@@ -15,7 +15,6 @@ import numpy as np
 from p2pgan.mixing.last_step import Schedule, Voter, judges_of
 from p2pgan.mixing.peer_selection import push_targets, stops
 from p2pgan.node import coordinated
-from p2pgan.node.differences import Differences
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.machine_inputs import (
     MachineInputs,
@@ -29,12 +28,14 @@ from p2pgan.node.members import (
     KnownMembers,
     Views,
     around_of,
+    has_partial_views,
     timing_of,
+    with_partial_views,
 )
-from p2pgan.node.partial_views import has_partial_views, with_partial_views
 from p2pgan.node.saving import NodePlace, Resumption
 from p2pgan.node.vectors import (
     Attacker,
+    Differences,
     VectorEncoder,
     attacker_of,
     of_networks,
@@ -42,9 +43,9 @@ from p2pgan.node.vectors import (
 from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan import compatibility
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import has_exact_mean, push_guard
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.validation import check_own_draw
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.machine import Machine
@@ -85,7 +86,7 @@ class NodeParts:
 
 
 def assemble(
-    plan: RunPlan,
+    plan: Plan,
     overlay: Overlay,
     place: NodePlace,
     known: KnownMembers | None = None,
@@ -124,7 +125,7 @@ def assemble(
 
 
 def machine_inputs(
-    plan: RunPlan, overlay: Overlay, place: NodePlace, known: KnownMembers | None = None
+    plan: Plan, overlay: Overlay, place: NodePlace, known: KnownMembers | None = None
 ) -> MachineInputs:
     """Returns the settings of a node's state machine.
 
@@ -136,25 +137,25 @@ def machine_inputs(
 
 
 def _work_of(
-    plan: RunPlan, place: NodePlace, row: Row | None
+    plan: Plan, place: NodePlace, row: Row | None
 ) -> tuple[Callable[[], NodeWork], Snapshot]:
     if plan.system.hubs:
         return coordinated.work_of(_with_data(plan), place)
     return lambda: CohortWork(plan, place, row or own_cohort(_with_data(plan), place.node)), {}
 
 
-def _with_data(plan: RunPlan) -> Experiment:
-    assert isinstance(plan, Experiment), "only peers in a shared cohort run without data"
+def _with_data(plan: Plan) -> LoadedPlan:
+    assert isinstance(plan, LoadedPlan), "only peers in a shared cohort run without data"
     return plan
 
 
-def check_algorithm(plan: Experiment) -> None:
+def check_algorithm(plan: LoadedPlan) -> None:
     """Raises `ConfigError` if daemons cannot run the settings, or a custom peer draw is invalid."""
     compatibility.check(plan.config, "daemons", plan.algorithm)
     check_own_draw(plan)
 
 
-def whole_overlay(plan: RunPlan) -> Overlay:
+def whole_overlay(plan: Plan) -> Overlay:
     """Returns the overlay including any coordinator, with its address and key from the file."""
     return plan.system.with_hubs(plan.overlay)
 
@@ -163,7 +164,7 @@ def whole_overlay(plan: RunPlan) -> Overlay:
 
 
 def _peer(
-    plan: RunPlan, overlay: Overlay, place: NodePlace, known: KnownMembers | None
+    plan: Plan, overlay: Overlay, place: NodePlace, known: KnownMembers | None
 ) -> MachineInputs:
     """Returns a gossip peer's settings, of which each step decides one concern."""
     targets, judges = (stream(plan.config.seed, place.node, use) for use in ("draws", "judges"))
@@ -180,7 +181,7 @@ def _peer(
 
 
 def _exchanging(
-    plan: RunPlan, overlay: Overlay, place: NodePlace, rng: np.random.Generator
+    plan: Plan, overlay: Overlay, place: NodePlace, rng: np.random.Generator
 ) -> PeerSettings:
     """Returns the settings that say what a peer sends, to whom and how often."""
     algorithm, exchange = plan.algorithm, plan.config.exchange
@@ -208,7 +209,7 @@ def _exchanging(
     )
 
 
-def _with_timing(settings: PeerSettings, plan: RunPlan, place: NodePlace) -> PeerSettings:
+def _with_timing(settings: PeerSettings, plan: Plan, place: NodePlace) -> PeerSettings:
     """Adds for how long the peer trains and waits, and when it scores."""
     config = plan.config
     return replace(
@@ -223,7 +224,7 @@ def _with_timing(settings: PeerSettings, plan: RunPlan, place: NodePlace) -> Pee
     )
 
 
-def _with_saving(settings: PeerSettings, plan: RunPlan, place: NodePlace) -> PeerSettings:
+def _with_saving(settings: PeerSettings, plan: Plan, place: NodePlace) -> PeerSettings:
     """Adds when the peer saves, and what it starts from: its own state, or a neighbor's."""
     daemon, resumption = plan.config.daemon, place.resumption
     return replace(
@@ -239,7 +240,7 @@ def _with_saving(settings: PeerSettings, plan: RunPlan, place: NodePlace) -> Pee
     )
 
 
-def _with_checks(settings: PeerSettings, plan: RunPlan, place: NodePlace) -> PeerSettings:
+def _with_checks(settings: PeerSettings, plan: Plan, place: NodePlace) -> PeerSettings:
     """Adds how far the peer trusts what its neighbors send."""
     return replace(
         settings,
@@ -251,7 +252,7 @@ def _with_checks(settings: PeerSettings, plan: RunPlan, place: NodePlace) -> Pee
     )
 
 
-def _with_slow_links(settings: PeerSettings, plan: RunPlan) -> PeerSettings:
+def _with_slow_links(settings: PeerSettings, plan: Plan) -> PeerSettings:
     """Adds how the peer saves traffic: by fewer transfers, and by sending only changes."""
     return replace(
         settings,
@@ -262,7 +263,7 @@ def _with_slow_links(settings: PeerSettings, plan: RunPlan) -> PeerSettings:
 
 
 def _with_members(
-    settings: PeerSettings, plan: RunPlan, overlay: Overlay, place: NodePlace, known: KnownMembers
+    settings: PeerSettings, plan: Plan, overlay: Overlay, place: NodePlace, known: KnownMembers
 ) -> PeerSettings:
     """Adds failure detection and joining, unless they are off or the peer has no neighbors."""
     timing = timing_of(plan.config.membership, "lan")
@@ -277,7 +278,7 @@ def _with_members(
     return replace(settings, around=around, neighbors=neighbors)
 
 
-def _slow_transfer_s(plan: RunPlan) -> float:
+def _slow_transfer_s(plan: Plan) -> float:
     """Returns how long a transfer may take before a peer sends changes unasked."""
     config = plan.config
     is_free = config.codec.sparse == "auto" and config.membership.views != "partial"
@@ -285,7 +286,7 @@ def _slow_transfer_s(plan: RunPlan) -> float:
     return _SLOW_TRANSFER_S if is_free and not needs_whole else math.inf
 
 
-def _own(plan: RunPlan, place: NodePlace) -> OwnSettings | None:
+def _own(plan: Plan, place: NodePlace) -> OwnSettings | None:
     """Returns the settings of a user-defined algorithm, or `None` for a built-in one."""
     chosen = plan.algorithm
     if chosen.own is None:
@@ -298,7 +299,7 @@ def _own(plan: RunPlan, place: NodePlace) -> OwnSettings | None:
     )
 
 
-def _swap(plan: RunPlan, rng: np.random.Generator) -> SwapSettings:
+def _swap(plan: Plan, rng: np.random.Generator) -> SwapSettings:
     swap = plan.config.swap
     is_random = swap.draw == "random"
     return SwapSettings(
@@ -311,7 +312,7 @@ def _swap(plan: RunPlan, rng: np.random.Generator) -> SwapSettings:
 
 
 def _last_step(
-    plan: RunPlan, overlay: Overlay, node: str, rng: np.random.Generator
+    plan: Plan, overlay: Overlay, node: str, rng: np.random.Generator
 ) -> LastStepSettings | None:
     """Returns the settings of the phase after training that gives all nodes the same networks.
 

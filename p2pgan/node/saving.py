@@ -22,9 +22,9 @@ from p2pgan.gan.model import Model
 from p2pgan.gan.stretching import stretched
 from p2pgan.mixing.own_calls import OwnState
 from p2pgan.node.wire import NodeKeys
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.guarantee import LEDGER, read_ledger, stored
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.promise import recorded_in
 from p2pgan.record.schema import RunOutcome, SamplesSaved
 from p2pgan.results.finished import is_result
@@ -159,7 +159,7 @@ COLUMNS: Final = 8
 
 
 def save_samples(
-    plan: RunPlan, node: str, vector_P: Tensor, folder: Path, iterations: int
+    plan: Plan, node: str, vector_P: Tensor, folder: Path, iterations: int
 ) -> SamplesSaved | None:
     """Saves a PNG grid of images under `folder/samples`, generated from fixed noise.
 
@@ -230,7 +230,7 @@ RELEASED: Final = "released.bin"
 class Ledger:
     """Tracks the privacy budget that one node has spent, across restarts."""
 
-    def __init__(self, plan: Experiment, node: str, path: Path) -> None:
+    def __init__(self, plan: LoadedPlan, node: str, path: Path) -> None:
         """Loads the privacy spending already recorded in the file `path`, if it exists.
 
         The node's guarantee is recorded beside that file, and the ledger never spends more.
@@ -319,7 +319,7 @@ class Ledger:
         return self._price.spending(self._shard, iterations)
 
 
-def ledger_of(plan: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
+def ledger_of(plan: Plan, node: str, checkpoint: Path) -> Ledger | None:
     """Returns the tracker of a node's spent privacy budget, stored beside its checkpoint.
 
     The result is `None` if differential privacy is off, or if the plan `plan` has no real data.
@@ -334,7 +334,7 @@ def ledger_of(plan: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
         raise CheckpointError(
             message=message, at=str(path), hint="resume without `privacy.noise=0`"
         )
-    if not plan.config.privacy.is_on or not isinstance(plan, Experiment):
+    if not plan.config.privacy.is_on or not isinstance(plan, LoadedPlan):
         return None
     return Ledger(plan, node, ledger_beside(checkpoint))
 
@@ -396,5 +396,5 @@ class NodePlace:
             and before.generator.equal(checkpoint.generator)
         )
 
-    def save_samples(self, plan: RunPlan, vector_P: Tensor, iterations: int) -> SamplesSaved | None:
+    def save_samples(self, plan: Plan, vector_P: Tensor, iterations: int) -> SamplesSaved | None:
         return save_samples(plan, self.node, vector_P, self.checkpoint.parent, iterations)

@@ -27,7 +27,7 @@ from p2pgan.node.members import KnownMembers
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import versions
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -200,7 +200,7 @@ class TapeHeader(TapeStamp, frozen=True, kw_only=True):
 
     @classmethod
     def of(
-        cls, plan: Experiment, overlay: Overlay, place: NodePlace, known: KnownMembers | None
+        cls, plan: LoadedPlan, overlay: Overlay, place: NodePlace, known: KnownMembers | None
     ) -> "TapeHeader":
         text = nodelink.render(overlay).decode()
         members = None

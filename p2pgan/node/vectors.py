@@ -1,29 +1,33 @@
 """Encodes, decodes, checks and forges the values in the vectors that nodes exchange."""
 
 import math
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import cache
 from typing import Final
 
 import numpy as np
 import torch
+from msgspec.structs import replace
 from torch import Tensor
 
-from p2pgan.compression.formats import WORD_BYTES, Codec
+from p2pgan.compression.formats import WORD_BYTES, Codec, words
+from p2pgan.compression.sparse import Decoded
 from p2pgan.config.robust import AIMED
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
 from p2pgan.mixing import attacks
 from p2pgan.mixing.guard import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.md_gan import Parties, Payloads
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.updates import read_update
+from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.messages import OPAQUE
+from p2pgan.protocol.messages import OPAQUE, Nets, VectorAck
 from p2pgan.protocol.settings import Inspection
+from p2pgan.protocol.vectors.gate import NO_COPY
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
 
@@ -34,7 +38,7 @@ class VectorEncoder:
     It keeps any state that the compression carries from one message to the next.
     """
 
-    def __init__(self, plan: RunPlan) -> None:
+    def __init__(self, plan: Plan) -> None:
         self._senders = {net: plan.sender(net) for net in NETS}
 
     def __call__(self, net: Net, data: bytes) -> bytes:
@@ -55,7 +59,7 @@ def read(codec: Codec, data: bytes | memoryview) -> Tensor:
     return codec.decode(_row(data, "u1"))[0]
 
 
-def part(plan: RunPlan, arrival: Arrival, net: Net) -> Tensor:
+def part(plan: Plan, arrival: Arrival, net: Net) -> Tensor:
     """Extracts the network `net` from a received message, as a flat tensor.
 
     The tensor holds the weights, followed by Adam's moments if the run sends them.
@@ -138,7 +142,7 @@ def inspection(
 
 
 def _gate(
-    plan: RunPlan,
+    plan: Plan,
     pieces_of: Callable[[Arrival], Sequence[Piece]],
     read: Callable[[Arrival], np.ndarray] | None = None,
 ) -> Inspection:
@@ -149,7 +153,7 @@ def _gate(
     return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds_max)
 
 
-def _stride(plan: RunPlan, net: Net) -> float:
+def _stride(plan: Plan, net: Net) -> float:
     """Estimates how far one round of training moves a single weight.
 
     The estimate is a random walk of Adam steps, each about as long as the learning rate. It is
@@ -161,7 +165,7 @@ def _stride(plan: RunPlan, net: Net) -> float:
     return gain * adam_of(train, plan.model, net).learning_rate * math.sqrt(steps)
 
 
-def _parts_of(plan: RunPlan, net: Net, vector_P: Tensor, values: int) -> list[Segment]:
+def _parts_of(plan: Plan, net: Net, vector_P: Tensor, values: int) -> list[Segment]:
     """Returns the `network_parts` of one of a run's networks.
 
     The counts in a `joint-` generator's site table jump when a large or old site is first heard of,
@@ -177,7 +181,7 @@ def _parts_of(plan: RunPlan, net: Net, vector_P: Tensor, values: int) -> list[Se
     return parts
 
 
-def of_networks(plan: RunPlan, place: NodePlace) -> Inspection:
+def of_networks(plan: Plan, place: NodePlace) -> Inspection:
     """Builds the check that refuses received network weights whose norm is unusually large.
 
     The reference norms start from the run's initial weights, or from the node's checkpoint if it
@@ -188,7 +192,7 @@ def of_networks(plan: RunPlan, place: NodePlace) -> Inspection:
     return _of_written(plan, lambda arrival: [(net, parts[net]) for net in arrival.nets])
 
 
-def of_updates(plan: Experiment, place: NodePlace) -> Inspection:
+def of_updates(plan: LoadedPlan, place: NodePlace) -> Inspection:
     """Builds the check by which FL-GAN's coordinator refuses updates with an unusually large norm.
 
     If workers send weight changes instead of weights, the usual norm is learned from the first
@@ -202,7 +206,7 @@ def of_updates(plan: Experiment, place: NodePlace) -> Inspection:
     return _of_written(plan, lambda arrival: pieces)
 
 
-def _of_changes(plan: RunPlan) -> Inspection:
+def _of_changes(plan: Plan) -> Inspection:
     """Builds the norm check for worker updates that hold weight changes followed by a loss.
 
     `p2pgan.plan.updates` defines that format. The loss only has to be finite.
@@ -221,7 +225,7 @@ def _of_changes(plan: RunPlan) -> Inspection:
     return _gate(plan, lambda arrival: pieces, values)
 
 
-def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:
+def _change_parts(plan: Plan, net: Net) -> list[Segment]:
     """Returns the segments of an update to `net` whose norms are checked separately.
 
     These are the weight changes and, if they are sent, the changes of Adam's moments.
@@ -231,7 +235,7 @@ def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:
     return [Segment(size, trained=_stride(plan, net) * math.sqrt(size)), *behind]
 
 
-def _of_written(plan: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
+def _of_written(plan: Plan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
     """Builds a norm check for received network weights, which decompresses them first if needed."""
 
     def read(arrival: Arrival) -> np.ndarray:
@@ -275,9 +279,7 @@ def of_discriminators(parties: "Parties") -> Inspection:
     @cache
     def discriminator(slot: int, values: int) -> Sequence[Segment]:
         network, row_1E = parties.network(slot), parties.discriminator_row(slot)
-        return network_parts(
-            network, row_1E[0, : network.size], values, _stride(parties.experiment, "D")
-        )
+        return network_parts(network, row_1E[0, : network.size], values, _stride(parties.plan, "D"))
 
     def pieces_of(arrival: Arrival) -> Sequence[Piece]:
         if arrival.purpose == "move":
@@ -294,7 +296,7 @@ def of_discriminators(parties: "Parties") -> Inspection:
             return np.frombuffer(arrival.data, "<f4")
         return payloads.batch_values(arrival.data).numpy()
 
-    return _gate(parties.experiment, pieces_of, read if payloads.has_bytes else None)
+    return _gate(parties.plan, pieces_of, read if payloads.has_bytes else None)
 
 
 COUNT_MAX: Final = 2**24
@@ -346,7 +348,7 @@ class Attacker:
     The rest of the node behaves honestly. An attacker knows only what other nodes have sent it.
     """
 
-    def __init__(self, plan: RunPlan, node: str) -> None:
+    def __init__(self, plan: Plan, node: str) -> None:
         self._plan, self._attack = plan, plan.config.attack
         self._rng = stream(plan.config.seed, node, "attack")
         self._known: dict[Net, dict[str, torch.Tensor]] = {net: {} for net in self._attack.poisoned}
@@ -381,9 +383,107 @@ class Attacker:
         return attacks.forged(self._attack, own_E, self._rng, known.get(receiver), crowd)
 
 
-def attacker_of(plan: RunPlan, node: str) -> Attacker | None:
+def attacker_of(plan: Plan, node: str) -> Attacker | None:
     """Returns the forger of a node's outgoing weights, or `None` unless it is a malicious peer.
 
     Malicious workers of FL-GAN and MD-GAN get `None` too: they forge their data while computing it.
     """
     return Attacker(plan, node) if node in plan.system.peers(plan.attackers) else None
+
+
+class Differences:
+    """Encodes and decodes one node's messages in sparse gossip, where only changes are sent.
+
+    A change refers to a copy of the sender's weights that both the sender and the receiver keep.
+    This class holds those copies.
+    """
+
+    def __init__(self, plan: Plan, check: Inspection) -> None:
+        """Starts without copies. `check` is applied to received weights once they are decoded."""
+        self._check = check
+        self._copies = {nets: plan.copies(nets) for nets in plan.algorithm.groups}
+        self._bare_bytes = {
+            nets: None if plan.sparse else sum(plan.codecs[net].bytes for net in nets)
+            for nets in plan.algorithm.groups
+        }
+        self._waiting: dict[tuple[str, Nets], Decoded] = {}
+        """The latest message of each sender, until it is mixed."""
+        self._receipt = "", ""
+        """The id of the last accepted exchange, and the receipt to send to its sender."""
+        self.snapshot: Mapping[Net, bytes] = {}
+        """The node's current networks; the host keeps them up to date."""
+
+    def encode(self, peer: str, nets: Nets) -> bytes:
+        return self._copies[nets].encode(peer, self._own(nets))
+
+    def inspect(self, arrival: Arrival, round: int) -> str:
+        """Decodes and checks a received message, and returns the reason to refuse it.
+
+        An empty string means that it is accepted. Only then is our copy of the sender's weights
+        updated.
+        """
+        if not self._is_encoded(arrival):
+            return self._check(arrival, round)
+        copies = self._copies[arrival.nets]
+        try:
+            message = copies.decode(arrival.peer, arrival.data)
+        except KeyError:
+            return NO_COPY
+        except ValueError:
+            return MALFORMED
+        if reason := self._check(
+            replace(arrival, data=words(torch.cat([*message.vectors]))), round
+        ):
+            return reason
+        self._waiting[arrival.peer, arrival.nets] = message
+        sign = "+" if copies.keep(arrival.peer, message) else "-"
+        self._receipt = arrival.exchange, sign + message.id
+        return ""
+
+    def translated(self, order: do.Instruction) -> do.Instruction:
+        """Adapts an instruction of the state machine to sparse gossip, before it is carried out.
+
+        An acknowledgment gets a note on whether we kept a copy of the sender's weights. A `Mix`
+        gets full weights in place of sparse changes. A `HangUp` drops the copies for that peer.
+        """
+        exchange, receipt = self._receipt
+        match order:
+            case do.Reply(message=VectorAck(accepted=True) as ack) if ack.exchange == exchange:
+                return replace(order, message=replace(ack, reason=receipt))
+            case do.HangUp():
+                self.see(ev.LinkDown(peer=order.peer))
+            case do.Mix():
+                whole = self.whole(order)
+                for arrival in filter(self._is_encoded, order.arrivals):
+                    del self._waiting[arrival.peer, arrival.nets]
+                return whole
+        return order
+
+    def see(self, event: ev.Event) -> None:
+        """Updates the weight copies shared with a peer when it answers or disconnects."""
+        for copies in self._copies.values():
+            match event:
+                case ev.Answered(message=VectorAck(accepted=True, reason=receipt)):
+                    copies.answered(event.peer, receipt[1:], is_kept=receipt[:1] == "+")
+                case ev.Answered(message=VectorAck(reason=reason)) if reason == NO_COPY:
+                    copies.begin_anew(event.peer)
+                case ev.LinkDown():
+                    copies.forget(event.peer)
+
+    def whole(self, mix: do.Mix) -> do.Mix:
+        """Returns the instruction `mix` with its sparse messages expanded to full weights."""
+
+        def vector(arrival: Arrival) -> Arrival:
+            message = self._waiting[arrival.peer, arrival.nets]
+            if arrival.exchange in mix.bases:  # it is compared with networks as old as itself
+                return replace(arrival, data=words(torch.cat([*message.vectors])))
+            return replace(arrival, data=words(torch.cat(message.nearest(self._own(arrival.nets)))))
+
+        arrivals = (vector(one) if self._is_encoded(one) else one for one in mix.arrivals)
+        return replace(mix, arrivals=tuple(arrivals))
+
+    def _is_encoded(self, arrival: Arrival) -> bool:
+        return arrival.purpose == "mix" and len(arrival.data) != self._bare_bytes[arrival.nets]
+
+    def _own(self, nets: Nets) -> list[Tensor]:
+        return [torch.from_numpy(np.frombuffer(self.snapshot[net], "<f4").copy()) for net in nets]

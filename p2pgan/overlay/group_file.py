@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, TypeVar
 import msgspec
 import networkx as nx
 
-from p2pgan.config.editions import DIALS_OUT
+from p2pgan.config.sites import DIALS_OUT
 from p2pgan.config.toml import flat
 from p2pgan.errors import OverlayError
 from p2pgan.overlay import files

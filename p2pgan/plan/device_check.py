@@ -26,7 +26,7 @@ from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam
 from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.placement import Placement, found, without_gpu
 from p2pgan.plan.prepare import prepare
 from p2pgan.user_code import is_own
@@ -102,7 +102,7 @@ def _trained(name: str, device: str, more: dict[str, str]) -> tuple[Tensor, floa
     return change, _STEPS / (time.perf_counter() - start_s)
 
 
-def _plan(name: str, count: int, more: Mapping[str, object]) -> Experiment:
+def _plan(name: str, count: int, more: Mapping[str, object]) -> LoadedPlan:
     """Returns a run of one node with `count` random images, on the CPU."""
     pair = model(name)
     pixels = np.random.default_rng(0).integers(256, size=(count, *pair.image_shape), dtype=np.uint8)
@@ -115,13 +115,13 @@ def _plan(name: str, count: int, more: Mapping[str, object]) -> Experiment:
     return prepare(config, Path())
 
 
-def _on(device: torch.device, plan: Experiment, more: Mapping[str, object] = {}) -> Experiment:
+def _on(device: torch.device, plan: LoadedPlan, more: Mapping[str, object] = {}) -> LoadedPlan:
     """Returns a copy of a run on a device that has not been checked, with other settings."""
     config = with_settings(plan.config, more)
     return dataclasses.replace(plan, config=config, _placement=Placement(device))
 
 
-def _steps(plan: Experiment) -> tuple[Cohort, Tensor]:
+def _steps(plan: LoadedPlan) -> tuple[Cohort, Tensor]:
     """Trains a few steps, and returns the nodes and the change in their generators."""
     cohort, family = plan.cohort(plan.nodes), plan.model.family
     family.skip_warm_up(cohort)  # it would leave the discriminator out
@@ -191,13 +191,13 @@ def _fault(device: torch.device, name: str, precision: str) -> str:
     return ""
 
 
-def _merged(plan: Experiment, trained_P: Tensor) -> Tensor:
+def _merged(plan: LoadedPlan, trained_P: Tensor) -> Tensor:
     own_P = plan.first_vectors["G"].to(plan.device, copy=True)
     merge(own_P, [Incoming(trained_P, 1.0), Incoming(trained_P.flip(0), 2.0)])
     return own_P
 
 
-def _adam_step(plan: Experiment, trained_P: Tensor) -> Tensor:
+def _adam_step(plan: LoadedPlan, trained_P: Tensor) -> Tensor:
     """Returns Adam's change for a fixed gradient, since the training steps are taken without it."""
     change_P, mean_P = torch.zeros_like(trained_P), trained_P.flip(0)
     moments = [mean_P], [1 + mean_P.square()]
@@ -215,12 +215,12 @@ def _products(device: torch.device, dtype: torch.dtype) -> Tensor:
     return (torch.conv2d(maps, filters) @ matrix).float()
 
 
-def _sampled(plan: Experiment, trained_P: Tensor) -> Tensor:
+def _sampled(plan: LoadedPlan, trained_P: Tensor) -> Tensor:
     with products_in("float32"):
         return images(plan.model, trained_P, _BATCH, np.random.default_rng(0))
 
 
-def _features(plan: Experiment, trained_P: Tensor) -> Tensor:
+def _features(plan: LoadedPlan, trained_P: Tensor) -> Tensor:
     return plan.scoring.scorer(_sampled(plan, trained_P))[1]
 
 
@@ -239,7 +239,7 @@ _roomy: set[tuple[object, ...]] = set()
 """The sizes of the runs that have passed `with_room`, which a command prepares several times."""
 
 
-def with_room(plan: Experiment, count: int) -> Experiment:
+def with_room(plan: LoadedPlan, count: int) -> LoadedPlan:
     """Tries an iteration of the run itself on its GPU, with `count` of its nodes in memory.
 
     If that fails, a run with `auto` is returned on the CPU. Where memory is lacking, the warning or
@@ -270,7 +270,7 @@ def with_room(plan: Experiment, count: int) -> Experiment:
     return dataclasses.replace(plan, _placement=without_gpu(config, problem, hint))
 
 
-def _fits(plan: Experiment, count: int, batch: int) -> bool:
+def _fits(plan: LoadedPlan, count: int, batch: int) -> bool:
     try:
         cohort = _on(plan.device, plan, {"batch_size": batch}).cohort([*plan.shards][:count])
         plan.model.family.skip_start(cohort)

@@ -22,7 +22,7 @@ from p2pgan.gan.scoring.margins import mean_scores
 from p2pgan.gan.scoring.quality import Quality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import Reference, Scores, activations
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.seeds import stream
 
 DRAWS_MAX: Final = 6
@@ -39,7 +39,7 @@ _Kept = TypeVar("_Kept")
 class Draws:
     """Generates and scores the images of a run's draws, and remembers the latest results."""
 
-    def __init__(self, plan: RunPlan, scorer: Scorer) -> None:
+    def __init__(self, plan: Plan, scorer: Scorer) -> None:
         self._plan, self._scorer = plan, scorer
         self._classes = asked_classes(plan.model, conditional=plan.config.train.conditional)
         self._latents: dict[Hashable, Tensor] = {}

@@ -17,7 +17,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import DATASETS, Dataset
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.privacy import Spending
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunStarted
@@ -100,7 +100,7 @@ def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
     return Guarantee(epsilon=epsilon, delta=config.privacy.delta, unit=unit, not_covered=limits)
 
 
-def promised(plan: Experiment, node: str | None = None) -> Guarantee | None:
+def promised(plan: LoadedPlan, node: str | None = None) -> Guarantee | None:
     """Returns the guarantee for the images of `node`, or by default of all nodes of `plan`.
 
     The result is `None` without differential privacy, and for a process without training images.

@@ -25,7 +25,7 @@ from p2pgan.mixing.coordinator import batch_count, batches_of, first_places
 from p2pgan.mixing.robust import aggregate, rule_for
 from p2pgan.pixels import scaled
 from p2pgan.plan.batches import RealBatches
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import for_classes
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR
@@ -38,16 +38,16 @@ class Parties:
     Discriminators move between workers, so each is identified by an index from 0, its `slot`.
     """
 
-    experiment: Experiment
+    plan: LoadedPlan
 
     @property
     def config(self) -> RunConfig:
-        return self.experiment.config
+        return self.plan.config
 
     @property
     def discriminators(self) -> int:
         """The number of discriminators in the run."""
-        return self.experiment.round_nodes
+        return self.plan.round_nodes
 
     @property
     def batches(self) -> int:
@@ -76,7 +76,7 @@ class Parties:
         Discriminators cycle through them by index.
         """
         return tuple(for_classes(model(name), self.config) for name in self.config.md.models) or (
-            self.experiment.model,
+            self.plan.model,
         )
 
     def model(self, slot: int) -> Model:
@@ -95,14 +95,14 @@ class Parties:
     def batch_shape(self) -> tuple[int, int, int, int]:
         """The shape of a batch, `(B, C, H, W)`."""
         assert self.config.batch_size is not None
-        return (self.config.batch_size, *self.experiment.model.image_shape)
+        return (self.config.batch_size, *self.plan.model.image_shape)
 
     def generator_row(self) -> Tensor:
         """Returns the generator's initial flat weights, as a matrix with one row.
 
         With `train.ema`, the row also holds a second copy as the moving average.
         """
-        return self.experiment.initial_rows(1)["G"]
+        return self.plan.initial_rows(1)["G"]
 
     def source(self, row_1E: Tensor) -> Source:
         """Returns the coordinator's trainer, which generates batches and learns from feedback.
@@ -111,13 +111,13 @@ class Parties:
         """
         config = self.config.train
         player = Player(
-            self.experiment.model.generator,
+            self.plan.model.generator,
             row_1E,
-            adam_of(config, self.experiment.model, "G"),
+            adam_of(config, self.plan.model, "G"),
             config.ema,
         )
         player.load()
-        latents = self.experiment.latents([COORDINATOR])
+        latents = self.plan.latents([COORDINATOR])
         return Source(player, latents, self.batch_shape[0], self.config.md.staleness)
 
     def discriminator_row(self, slot: int) -> Tensor:
@@ -128,30 +128,30 @@ class Parties:
         node = str(slot) if self.config.md.initial == "different" else EVERYONE
         rng = stream(self.config.seed, node, "discriminators")
         vector_P = self.network(slot).initial_vector(rng, self.config.train.init)
-        if self.model(slot).name == self.experiment.model.name:
-            vector_P = self.experiment.given_vectors.get("D", vector_P)
+        if self.model(slot).name == self.plan.model.name:
+            vector_P = self.plan.given_vectors.get("D", vector_P)
         row = torch.cat([vector_P, torch.zeros(2 * len(vector_P))])
-        return row[None].to(self.experiment.device)
+        return row[None].to(self.plan.device)
 
     def critics(self, network: Network, rows_NE: Tensor) -> Critics:
         """Returns a trainer for several discriminators with the architecture `network`.
 
         `rows_NE` has one row of weights and Adam moments for each, as from `discriminator_row`.
         """
-        player = Player(network, rows_NE, adam_of(self.config.train, self.experiment.model, "D"))
+        player = Player(network, rows_NE, adam_of(self.config.train, self.plan.model, "D"))
         player.load()
         return Critics(self.game, player)
 
     def real(self, workers: Sequence[str]) -> RealBatches:
         """Returns a new source of batches of real images for each of `workers`."""
-        return self.experiment.batches(workers)
+        return self.plan.batches(workers)
 
     def proportions(self, workers: Sequence[str]) -> LatentSource:
         """Returns each worker's seeded source of the random factors for a gradient penalty.
 
         The factors interpolate between real and generated images.
         """
-        return self.experiment.latents(workers)
+        return self.plan.latents(workers)
 
     @property
     def game(self) -> Game:
@@ -207,7 +207,7 @@ class Parties:
         if self.judge_together:
             weights_J = torch.tensor([self._weight(slot) for slot in feedback])
             rule, loss = rule_of(self.config.judges), self.game.loss.fooling
-            weights_J = weights_J.to(self.experiment.device)
+            weights_J = weights_J.to(self.plan.device)
             judged = together(list(feedback.values()), weights_J, rule, loss)
             return torch.stack([judged, torch.zeros_like(judged)])
         judged_of = [self.batches_of(slot)[0] for slot in feedback]
@@ -221,11 +221,11 @@ class Parties:
         """
         if self.config.md.moves:
             return 1.0
-        return float(len(self.experiment.shards[self._first_places[slot]]))
+        return float(len(self.plan.shards[self._first_places[slot]]))
 
     @cached_property
     def _first_places(self) -> Mapping[int, str]:
-        return first_places(self.experiment.nodes, self.discriminators, self.draws())
+        return first_places(self.plan.nodes, self.discriminators, self.draws())
 
     @cached_property
     def _merge(self) -> Callable[[Tensor], Tensor] | None:
@@ -264,7 +264,7 @@ class Payloads:
 
     @classmethod
     def of(cls, parties: Parties) -> "Payloads":
-        classes = parties.experiment.model.classes if parties.config.train.conditional else 0
+        classes = parties.plan.model.classes if parties.config.train.conditional else 0
         md, logits = parties.config.md, parties.judge_together
         return cls(parties.batch_shape, classes, md.share, logits, md.images == "bytes")
 

@@ -70,7 +70,7 @@ class JointPayloads:
 
     @classmethod
     def of(cls, parties: Parties) -> "JointPayloads":
-        md, model = parties.config.md, parties.experiment.model
+        md, model = parties.config.md, parties.plan.model
         generator = cast(JointGenerator, cast(ModuleLayer, model.generator.layers[0]).module)
         images = Payloads(parties.batch_shape, 0, md.share, has_bytes=md.images == "bytes")
         return cls(images, max(1, model.classes), generator.described, generator.mask_labels)
@@ -205,15 +205,15 @@ class JointCoordinator:
 
     def __init__(self, parties: Parties, player: Player) -> None:
         """Takes the loaded generator, which it trains in place."""
-        experiment, config = parties.experiment, parties.config
-        self._payloads, self._device = JointPayloads.of(parties), experiment.device
+        plan, config = parties.plan, parties.config
+        self._payloads, self._device = JointPayloads.of(parties), plan.device
         rule = rule_for(config.robust, "G")
-        keep_freed_memory(experiment.model)
-        assert experiment.size_table is not None
+        keep_freed_memory(plan.model)
+        assert plan.size_table is not None
         self._source = JointSource(
             player=player,
-            table=experiment.size_table,
-            rate=adam_of(config.train, experiment.model, "G").learning_rate,
+            table=plan.size_table,
+            rate=adam_of(config.train, plan.model, "G").learning_rate,
             batch=parties.batch_shape[0],
             precision=config.train.precision,
             rng=stream(config.seed, COORDINATOR, "latents"),
@@ -263,10 +263,10 @@ class JointWorker:
 
 def joint_workers(parties: Parties, nodes: Sequence[str]) -> dict[str, JointWorker]:
     """Builds the workers of these nodes, which share one frozen network."""
-    experiment, config = parties.experiment, parties.config
-    keep_freed_memory(experiment.model)
-    data = experiment.setup(nodes).data
-    examples = JointFamily(experiment.model).examples(config, data, experiment.device)
+    plan, config = parties.plan, parties.config
+    keep_freed_memory(plan.model)
+    data = plan.setup(nodes).data
+    examples = JointFamily(plan.model).examples(config, data, plan.device)
     critic = partial(JointCritic, loss=loss(config.train.loss), precision=config.train.precision)
     return {
         node: JointWorker(parties, critic(examples=one, rng=stream(config.seed, node, "batches")))

@@ -1,22 +1,34 @@
-"""Chooses a node's mixer, and describes its merges for the log. Daemons and simulators share it.
-
-Shape letters: V values of a network.
-"""
+"""How a node merges: by the run's rule, a user's mixer or an overlay's schedule, on every clock."""
 
 import math
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from typing import Any, ClassVar, Final
 
+import msgspec
+import torch
 from torch import Tensor
 
+from p2pgan.config.run import RunConfig
+from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import Trainees
 from p2pgan.gan.sites.merging import Merger
+from p2pgan.mixing import own
+from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.attacks import strength_of
+from p2pgan.mixing.averaging import Incoming
 from p2pgan.mixing.drift import Tracking
 from p2pgan.mixing.guard import Guard, Networks, Verdict
+from p2pgan.mixing.own_calls import Adjacency, Came, OwnCode, OwnState
 from p2pgan.mixing.robust import MeritFunction, Mixer, mixer
-from p2pgan.plan.plan import RunPlan
+from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.schedules import Schedule, schedule_of
+from p2pgan.plan import compatibility
+from p2pgan.plan.compatibility import of_schedule
+from p2pgan.plan.components import Choices
+from p2pgan.plan.plan import Plan
+from p2pgan.protocol.instructions import Mix
 from p2pgan.protocol.settings import PushGuard
 from p2pgan.types import Net
 from p2pgan.user_code import is_own
@@ -28,17 +40,17 @@ Details = dict[str, Any]
 """The fields of a `vector_mixed` record that only the code which has merged the vector knows."""
 
 
-def mixer_of(plan: RunPlan, net: Net, start_V: Tensor, merit: MeritFunction) -> Mixer:
+def mixer_of(plan: Plan, net: Net, start_V: Tensor, merit: MeritFunction) -> Mixer:
     """Builds the mixer for one network of one node. `mixing.mixers.mixer` has the arguments."""
     return mixer(plan.config.robust, net, start_V, merit)
 
 
-def trained_values(plan: RunPlan, vectors: Mapping[Net, Tensor], nets: Iterable[Net]) -> Networks:
+def trained_values(plan: Plan, vectors: Mapping[Net, Tensor], nets: Iterable[Net]) -> Networks:
     """Returns views of what the guard compares: the weights without buffers and moments."""
     return {net: vectors[net][: plan.model.networks[net].parameters].detach() for net in nets}
 
 
-def push_guard(plan: RunPlan) -> PushGuard:
+def push_guard(plan: Plan) -> PushGuard:
     """Returns what nodes that are not paired do about a sender that is out of line.
 
     Only p2pgan's own gossip and a user's variant of it drop such networks, since that would change
@@ -57,20 +69,20 @@ def push_verdict(verdict: Verdict) -> Verdict:
     return Verdict() if verdict.factor else verdict
 
 
-def has_exact_mean(plan: RunPlan) -> bool:
+def has_exact_mean(plan: Plan) -> bool:
     """Returns whether `final=average` is the exact mean along a tree, and not rounds of pushes."""
     return (
         plan.is_paired or plan.config.membership.views == "partial" or is_own(plan.algorithm.name)
     )
 
 
-def guards_of(plan: RunPlan, own: Mapping[Net, Tensor]) -> dict[tuple[Net, ...], Guard]:
+def guards_of(plan: Plan, own: Mapping[Net, Tensor]) -> dict[tuple[Net, ...], Guard]:
     """Builds a node's guard for each group of networks that travel together, if it has guards."""
     groups = plan.algorithm.groups if plan.is_guarded or push_guard(plan) != "off" else ()
     return {nets: Guard(trained_values(plan, own, nets)) for nets in groups}
 
 
-def has_clocks(plan: RunPlan) -> bool:
+def has_clocks(plan: Plan) -> bool:
     """Returns whether the generator has a clock for each site. A robust rule lets none through."""
     return plan.model.kind.traits.relays_rows and plan.config.robust.is_trusting
 
@@ -82,7 +94,7 @@ _FAINT = 0.05
 class RowKeeper:
     """Makes a peer's generator keep the newest row of each site through a merge."""
 
-    def __init__(self, plan: RunPlan, node: str, generator_V: Tensor) -> None:
+    def __init__(self, plan: Plan, node: str, generator_V: Tensor) -> None:
         """Takes the generator with which the node starts or resumes."""
         self._plan, self._node = plan, node
         # Until a node has met another, peers may hold its row from before it was started afresh.
@@ -165,7 +177,7 @@ class Round:
     STATE: ClassVar = {"tracked": "tracked"}
 
     def __init__(
-        self, plan: RunPlan, cohort: Trainees, rows: range, nodes: Sequence[str] = ()
+        self, plan: Plan, cohort: Trainees, rows: range, nodes: Sequence[str] = ()
     ) -> None:
         """`nodes` are the ids of the `rows`, by which simulated attackers are known."""
         self._plan, self._cohort, self._rows = plan, cohort, rows
@@ -214,3 +226,115 @@ class Round:
             own_P.copy_(before_P.lerp_(own_P, strength_of(self._plan.config.attack)))
         for tracking in self.tracked.values():
             tracking.arrive(iterations)
+
+
+class OwnMixer:
+    """Calls the user's `mix` for one node, whose draw shares the `state`."""
+
+    def __init__(self, plan: Plan, node: str, state: OwnState) -> None:
+        self._plan, self._node, self._state = plan, node, state
+        self._overlay: Adjacency | None = None
+
+    def __call__(
+        self,
+        order: Mix,
+        net: Net,
+        own_E: Tensor,
+        incoming: Mapping[str, Incoming],
+        merit: Callable[[Tensor], float],
+    ) -> list[float]:
+        """Merges `incoming`, keyed by message id, into `own_E`. Returns each message's share."""
+        exchange, scene = self._plan.own_exchange, order.scene
+        assert scene is not None
+        self._overlay = scene.overlay or self._overlay or exchange.first
+        sent = {arrival.exchange: arrival for arrival in order.arrivals}
+        came = [Came(sent[key].peer, sent[key].round, one) for key, one in incoming.items()]
+        at = exchange.at(self._node, scene.round, (net,), scene.ready, self._overlay, self._state)
+        return exchange.mix(at, own_E, came, order.own, merit)
+
+    def memory(self) -> dict[str, Tensor]:
+        """Returns copies of all entries of the memory, keyed by their names in a checkpoint."""
+        tensors = {}
+        for net, memory in self._state.memories.items():
+            for name, kept in memory.items():
+                if isinstance(kept, Tensor):
+                    copy = kept.detach().clone(memory_format=torch.contiguous_format)
+                    tensors[f"{net}.memory.{name}"] = copy
+                else:
+                    dtype = torch.float64 if isinstance(kept, float) else None
+                    tensors[f"{net}.number.{name}"] = torch.tensor(kept, dtype=dtype)
+        return tensors
+
+    def recall(self, net: Net, saved: Mapping[str, Tensor], device: torch.device) -> None:
+        """Restores the memory for `net` from a checkpoint's tensors."""
+        memory = self._state.memories[net]
+        memory.clear()
+        for key, kept in saved.items():
+            if key.startswith(prefix := f"{net}.memory."):
+                memory[key.removeprefix(prefix)] = kept.to(device, copy=True)
+            elif key.startswith(prefix := f"{net}.number."):
+                memory[key.removeprefix(prefix)] = kept.item()
+
+
+class ScheduledGossip:
+    """Gossip in which the overlay's schedule fixes each round's partners and mixing weights."""
+
+    def __init__(self, schedule: Schedule, overlay: Overlay) -> None:
+        self._schedule, self._nodes, self._graph = schedule, overlay.nodes, overlay.graph
+        self._place = {node: index for index, node in enumerate(overlay.nodes)}
+
+    def draw(self, at: own.Exchange) -> list[str]:
+        """Returns the ids of the peers that the node `at.node` sends to in round `at.round`.
+
+        They are the scheduled ones. In addition, a neighbor that the schedule does not know, such
+        as a node that joined late, is included with probability 1 / number of neighbors.
+        """
+        due = self._schedule.at(at.round).get(self._place.get(at.node, -1), ())
+        new = [peer for peer in at.neighbors if not self._graph.has_edge(at.node, peer)]
+        drawn = (peer for peer in new if at.rng.random() * len(at.neighbors) < 1)
+        return [*(self._nodes[index] for index in due), *drawn]
+
+    def mix(self, at: own.Exchange, own_P: Tensor, arrivals: Sequence[own.Arrival]) -> Tensor:
+        """Returns the weighted average of a node's parameters (`own_P`) and the received ones.
+
+        Each received network gets the mixing weight that the schedule gives for the round in which
+        it was sent. If these sum to more than 1, because rounds overlap, they are rescaled to 1.
+        """
+        shares = [self._share(at.node, arrival) for arrival in arrivals]
+        mixed_P, total = own_P.clone(), max(1.0, sum(shares))
+        for share, arrival in zip(shares, arrivals, strict=True):
+            mixed_P.add_(arrival.vector - own_P, alpha=share / total)
+        return mixed_P
+
+    def _share(self, node: str, arrival: own.Arrival) -> float:
+        shares = self._schedule.at(arrival.round).get(self._place.get(arrival.sender, -1), {})
+        return shares.get(self._place.get(node, -1), arrival.weight)
+
+
+def with_schedule(
+    config: RunConfig, chosen: Algorithm, overlay: Overlay
+) -> tuple[RunConfig, Algorithm]:
+    """Adapts the settings and algorithm to an overlay that prescribes each round's partners.
+
+    Both are returned unchanged if the overlay has no such schedule or the run does not use it.
+
+    Raises:
+        ConfigError, OverlayError: if the settings conflict with the schedule, or it is missing or
+            invalid.
+    """
+    draw = config.exchange.draw
+    if draw not in ("auto", "schedule") or not chosen.reads("overlay"):
+        return config, chosen
+    schedule = schedule_of(overlay, config.seed)
+    if schedule is None:
+        if draw == "schedule":
+            expected = "an overlay with a schedule of partners, such as `one-peer-exponential`"
+            raise ConfigError(expected=expected, got=f"`{overlay.name}`", at="exchange.draw")
+        return config, chosen
+    exchange = msgspec.structs.replace(config.exchange, draw="schedule")
+    config = msgspec.structs.replace(config, exchange=exchange)
+    run = Choices(config, chosen)
+    compatibility.refuse(of_schedule(run, has_shares=schedule.has_shares), run)
+    gossip = ScheduledGossip(schedule, overlay)
+    code = own.Algorithm(gossip.draw, gossip.mix if schedule.has_shares else None)
+    return config, replace(chosen, own=OwnCode(code, f"the schedule of `{overlay.name}`"))

@@ -35,7 +35,7 @@ from p2pgan.plan.single import LossScoring
 from p2pgan.user_code import blamed
 
 if TYPE_CHECKING:
-    from p2pgan.plan.experiment import Experiment
+    from p2pgan.plan.loaded import LoadedPlan
 
 
 class Batch(NamedTuple):
@@ -48,7 +48,7 @@ class Batch(NamedTuple):
 
 
 def example_batches(
-    plan: "Experiment", node: str, count: int, *, is_held_out: bool
+    plan: "LoadedPlan", node: str, count: int, *, is_held_out: bool
 ) -> Iterator[Batch]:
     """Yields all of a node's held-out or training examples, or `count` that are evenly spread."""
     size, data = plan.config.batch_size or 1, plan.dataset
@@ -104,7 +104,7 @@ def streams_of(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, Stream]:
     return dealt(streams, nodes) if streams else {}
 
 
-def step_of(plan: "Experiment", nodes: Sequence[str]) -> OwnStep:
+def step_of(plan: "LoadedPlan", nodes: Sequence[str]) -> OwnStep:
     """Returns the object that trains `nodes` by calling the `step` of the user's `Task`.
 
     From now on, `plan` scores and saves these nodes with that object's local states.
@@ -135,7 +135,7 @@ def _metrics(
     Each is the mean over the node's held-out examples or, without `is_held_out`, its training
     examples. They come from the task's `evaluate`, or else from `step` on a temporary copy.
     """
-    plan = cast("Experiment", scoring.plan)
+    plan = cast("LoadedPlan", scoring.plan)
     model = with_local(plan.model, plan.local_state(node))
     layer, device = layer_of(model), scoring.device
     values = [view[0] for view in model.generator.views(vector_P[None].to(device))]

@@ -82,7 +82,7 @@ the bytes of `int8`, so that one passes a link of 2 Mbit/s within a round."""
 
 
 @dataclass(frozen=True)
-class RunPlan(ABC):
+class Plan(ABC):
     """Describes a run's nodes, rounds and message formats, without holding any images.
 
     Settings that depend on others, such as the batch size, are already filled in in `config`.

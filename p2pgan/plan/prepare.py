@@ -1,4 +1,4 @@
-"""Turns a configuration into an experiment: resolves defaults, checks it and reads the data."""
+"""Turns a configuration into a plan: resolves defaults, checks it and reads the data."""
 
 import secrets
 from collections.abc import Callable, Sequence
@@ -30,9 +30,8 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.plan import compatibility, task_trial
 from p2pgan.plan.batches import PrivacyCost, over_budget, with_noise
-from p2pgan.plan.compatibility import refuse
+from p2pgan.plan.compatibility import of_coordinator_without_images, refuse
 from p2pgan.plan.components import Choices, Clock
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.guarantee import check_unit
 from p2pgan.plan.images import (
     RunImages,
@@ -51,7 +50,8 @@ from p2pgan.plan.images import (
     with_plan,
     without_images,
 )
-from p2pgan.plan.mask_settings import check_masks, with_masks
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.merging import with_schedule
 from p2pgan.plan.min_patients import protected
 from p2pgan.plan.own_step import streams_of
 from p2pgan.plan.placement import is_tried_for_room, placement_of
@@ -59,13 +59,13 @@ from p2pgan.plan.plan import classes_of, model_of, overlay_of
 from p2pgan.plan.reading import (
     asks_for_limit,
     can_stretch,
+    check_masks,
     has_own,
     has_secrets,
     held_images,
     patient_limit,
+    with_masks,
 )
-from p2pgan.plan.refusals import of_coordinator_without_images
-from p2pgan.plan.scheduled import with_schedule
 from p2pgan.plan.single import completed
 from p2pgan.plan.systems import system_of
 from p2pgan.plan.validation import (
@@ -87,7 +87,7 @@ def prepare(
     is_coordinator: bool = False,
     clock: Clock | None = None,
     _training: int | None = None,
-) -> Experiment:
+) -> LoadedPlan:
     """Checks a configuration, loads its images, and returns the run ready to train.
 
     Args:
@@ -113,7 +113,7 @@ def prepare(
 
 def prepare_results(
     config: RunConfig, data_dir: Path, stored: Sequence[Split], say: Say = unheard
-) -> Experiment:
+) -> LoadedPlan:
     """Loads a stored run's images like `prepare`, held out as its `stored` splits say.
 
     The result serves for scores, audits and pictures, and trains nothing.
@@ -128,7 +128,7 @@ def _prepared(
     say: Say,
     clock: Clock | None,
     training: int | None,
-) -> Experiment:
+) -> LoadedPlan:
     chosen = algorithm(config.algorithm)
     config = _before_reading(config, clock)
     asked = config
@@ -143,7 +143,7 @@ def _prepared(
         choices = tuple(dict.fromkeys([*config.privacy.from_images, "classes"]))
         privacy = msgspec.structs.replace(resolved.privacy, from_images=choices)
         resolved = msgspec.structs.replace(resolved, privacy=privacy)
-    experiment = Experiment(
+    plan = LoadedPlan(
         resolved,
         chosen,
         overlay,
@@ -158,21 +158,21 @@ def _prepared(
         _placement=placement_of(resolved),
     )
     if pair.step == "own":
-        experiment = task_trial.tried(experiment, clock, say)
+        plan = task_trial.tried(plan, clock, say)
     elif pair.objective is not None and pair.outline:
-        experiment = task_trial.for_learner(experiment, say)
+        plan = task_trial.for_learner(plan, say)
     elif pair.outline:
-        experiment = task_trial.for_modules(experiment)
+        plan = task_trial.for_modules(plan)
     if training is None:
         training = 1 if clock in ("daemons", "torchrun") else len(shards)
-    if training and shards and is_tried_for_room(config, experiment.device):
+    if training and shards and is_tried_for_room(config, plan.device):
         from p2pgan.plan.device_check import with_room  # it prepares small runs itself
 
-        experiment = with_room(experiment, training)
-    if experiment.scoring.can_score and pair.objective is None:
-        check_scorer(experiment.scoring.scorer, images.dataset)
-    _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)
-    return experiment
+        plan = with_room(plan, training)
+    if plan.scoring.can_score and pair.objective is None:
+        check_scorer(plan.scoring.scorer, images.dataset)
+    _tell_of_sharing(plan, say, is_alone=config.dataset == OWN)
+    return plan
 
 
 def _before_reading(config: RunConfig, clock: Clock | None) -> RunConfig:
@@ -304,20 +304,20 @@ def _check_room(pair: Model, nodes: int, chosen: Algorithm) -> None:
 
 def prepare_all(
     config: RunConfig, data_dir: Path, say: Say = unheard, clock: Clock | None = None
-) -> Experiment:
-    """Builds the experiment like `prepare`, for a run with all nodes on this machine.
+) -> LoadedPlan:
+    """Builds the plan like `prepare`, for a run with all nodes on this machine.
 
     Raises:
         ConfigError: also for `data` with several nodes, which would all train on the same images.
     """
-    experiment = prepare(config, data_dir, say, clock=clock)
-    if config.data is not None and len(experiment.nodes) > 1:
+    plan = prepare(config, data_dir, say, clock=clock)
+    if config.data is not None and len(plan.nodes) > 1:
         raise ConfigError(
-            message=f"`data` holds one node's images, but there are {len(experiment.nodes)} nodes",
+            message=f"`data` holds one node's images, but there are {len(plan.nodes)} nodes",
             at="data",
             hint="to split one folder among all nodes, use `--dataset folder:PATH` instead",
         )
-    return experiment
+    return plan
 
 
 def with_model(config: RunConfig) -> RunConfig:
@@ -374,26 +374,26 @@ def _with_classes(config: RunConfig) -> RunConfig:
     return msgspec.structs.replace(config, classes=classes)
 
 
-def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> None:
+def _tell_of_sharing(plan: LoadedPlan, say: Say, *, is_alone: bool) -> None:
     """Tells the user if nodes cannot pool statistics of their test images for a common FID.
 
     That happens with too many nodes or too few test images. `is_alone` means that this process runs
     only one node.
     """
-    is_shared = experiment.config.score.shared and experiment.model.objective is None
-    is_shared = is_shared and not experiment.scoring.has_all_sites
-    if not experiment.tests or not is_shared or len(experiment.nodes) < 2:
+    is_shared = plan.config.score.shared and plan.model.objective is None
+    is_shared = is_shared and not plan.scoring.has_all_sites
+    if not plan.tests or not is_shared or len(plan.nodes) < 2:
         return
-    features = experiment.scoring.scorer.features
-    if not experiment.sums_bytes:
+    features = plan.scoring.scorer.features
+    if not plan.sums_bytes:
         most = sums.most_nodes(sums.bytes_of(features))
         say(f"with more than {most} nodes, each node is scored against its own images only")
         return
-    for node in experiment.nodes[: 1 if is_alone else None]:
-        if not experiment.gives_sums(node):
+    for node in plan.nodes[: 1 if is_alone else None]:
+        if not plan.gives_sums(node):
             who = "this node" if is_alone else f"`{node}`"
             say(
-                f"{who} has {len(experiment.tests[node])} test images, too few to share statistics "
+                f"{who} has {len(plan.tests[node])} test images, too few to share statistics "
                 f"of them ({sums.images_min(features)} at least); `FID (all)` is computed "
                 "only if three other sites have enough"
             )
@@ -543,35 +543,35 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
     return config, overlay, images
 
 
-def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
-    """Returns `experiment` with training images for a worker that joined after the start.
+def with_worker(plan: LoadedPlan, node: str, since: int) -> LoadedPlan:
+    """Returns `plan` with training images for a worker that joined after the start.
 
     A worker with its own images keeps them. Otherwise the data set is split again for the larger
     number of workers, and the new worker takes the last shard, which overlaps the others' shards.
 
     Args:
-        experiment: the experiment as the run began.
+        plan: the plan as the run began.
         node: the id of the new worker.
         since: 1 for the first worker that joined late, 2 for the second, and so on.
     Raises:
         DataError: if the shard has less than a batch.
     """
-    if node in experiment.shards:
-        return experiment
-    config, shards, tests = experiment.config, dict(experiment.shards), dict(experiment.tests)
+    if node in plan.shards:
+        return plan
+    config, shards, tests = plan.config, dict(plan.shards), dict(plan.tests)
     if config.dataset == OWN:
-        first = experiment.nodes[0]  # all have the images of this process
+        first = plan.nodes[0]  # all have the images of this process
         shards[node], tests[node] = shards[first], tests[first]
     else:
         rng = stream(config.seed, EVERYONE, "partition")
-        count = len(experiment.nodes) + since
-        last = partition(config.partition, experiment.dataset.labels, count, rng)[-1]
+        count = len(plan.nodes) + since
+        last = partition(config.partition, plan.dataset.labels, count, rng)[-1]
         if patient_limit(config) > 1:
-            kept = protected(config, experiment.dataset, {node: last}, (), unheard)
+            kept = protected(config, plan.dataset, {node: last}, (), unheard)
             last = kept[node]
-        check_shards([last], _fewest_images(config, experiment.model), [node])
+        check_shards([last], _fewest_images(config, plan.model), [node])
         shards[node] = last
-    return replace(experiment, shards=shards, tests=tests)
+    return replace(plan, shards=shards, tests=tests)
 
 
 def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndarray]) -> int:

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from p2pgan.config.model_kind import model_kind
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import write_atomic
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.guarantee import NAME, Guarantee, has_open_start, promised, stored
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.reading import has_secrets
 from p2pgan.plan.splits import record_split
 from p2pgan.record.rundir import RunDirectory
@@ -28,7 +28,7 @@ _ROUNDING: Final = 1e-6
 """The relative amount by which two machines may differ in the same ε."""
 
 
-def recorded(plan: Experiment, node: str | None, directory: RunDirectory) -> Guarantee | None:
+def recorded(plan: LoadedPlan, node: str | None, directory: RunDirectory) -> Guarantee | None:
     """Records a start of `node`, or with `None` of a whole simulation, and returns its guarantee.
 
     It records the test split too. See `recorded_in` for the guarantee.
@@ -40,7 +40,7 @@ def recorded(plan: Experiment, node: str | None, directory: RunDirectory) -> Gua
     return guarantee
 
 
-def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee | None:
+def recorded_in(folder: Path, plan: LoadedPlan, node: str | None) -> Guarantee | None:
     """Returns the record in `folder`, and writes it if this is the first start.
 
     A later start keeps the record. Only a larger `privacy.budget`, by which a user extends a run of
@@ -81,13 +81,13 @@ def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee |
     return record
 
 
-def shared_sums(plan: RunPlan, node: str, folder: Path) -> bytes:
+def shared_sums(plan: Plan, node: str, folder: Path) -> bytes:
     """Returns what `node` sends. New noise at each start would spend the test images' ε again.
 
     Raises:
         CheckpointError: if its first statistics cannot be stored in its `folder`, or read there.
     """
-    if not (isinstance(plan, Experiment) and has_secrets(plan.config)):
+    if not (isinstance(plan, LoadedPlan) and has_secrets(plan.config)):
         return plan.sums(node)
     scorer = repr((plan.scorer_name, plan.scoring.scorer.features))
     path = folder / SUMS_FILES.replace("*", hashlib.sha256(scorer.encode()).hexdigest()[:8])
@@ -113,7 +113,7 @@ _OUTLOOKS: Final = (
 
 
 def notice(
-    plan: Experiment, node: str | None = None, guarantee: Guarantee | None = None
+    plan: LoadedPlan, node: str | None = None, guarantee: Guarantee | None = None
 ) -> list[str]:
     """Returns lines that tell the user a run's guarantee, its limits, and what quality to expect.
 

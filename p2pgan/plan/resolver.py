@@ -23,6 +23,7 @@ from p2pgan.gan.models import fitting_site_model, is_single, model
 from p2pgan.gan.scoring import dino, efficientnet, resnet
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.plan import compatibility
+from p2pgan.plan.compatibility import Conflict
 from p2pgan.plan.components import Choices, Clock
 from p2pgan.plan.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, Shell, with_settings
 from p2pgan.plan.inheritance import (
@@ -34,11 +35,16 @@ from p2pgan.plan.inheritance import (
     renames_classes,
     with_new_classes,
 )
-from p2pgan.plan.mask_settings import check_masks, check_possible, wants_masks, with_masks
 from p2pgan.plan.min_patients import NoLargeClassError, small_sites
 from p2pgan.plan.prepare import check_images
-from p2pgan.plan.reading import can_stretch, patient_limit
-from p2pgan.plan.refusals import Conflict
+from p2pgan.plan.reading import (
+    can_stretch,
+    check_masks,
+    check_possible,
+    patient_limit,
+    wants_masks,
+    with_masks,
+)
 from p2pgan.plan.situation import (
     SMALL_SIDE,
     Situation,

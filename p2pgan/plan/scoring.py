@@ -32,7 +32,7 @@ from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import Reference, Scores, activations, reference, score
 from p2pgan.pixels import to_float
 from p2pgan.plan.draws import DRAWS_MAX, Draws, Generators, in_even_order
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.record import schema
 from p2pgan.seeds import EVERYONE, SecretStream, stream
 from p2pgan.types import COORDINATOR, SUMMANDS_MIN, Net
@@ -83,7 +83,7 @@ def scores_record(
     )
 
 
-def as_logged(body: schema.Scores, plan: RunPlan) -> schema.Scores:
+def as_logged(body: schema.Scores, plan: Plan) -> schema.Scores:
     """Returns the scores `body` for the log; for a non-GAN network, as an `Evaluated` record."""
     return schema.Evaluated(**structs.asdict(body)) if plan.model.objective else body
 
@@ -95,7 +95,7 @@ class Scoring:
     The feature network and the statistics of real images are computed at first use, and cached.
     """
 
-    plan: RunPlan
+    plan: Plan
     dataset: Dataset
     whole: Dataset
     shards: Mapping[str, np.ndarray]

@@ -7,7 +7,7 @@ from typing import Final
 from p2pgan.config.scorers import DINO, EFFICIENTNET
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.scoring.scores import activations
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.seeds import EVERYONE
 
 CLOSING_SCORINGS: Final = 4
@@ -22,18 +22,18 @@ _SAMPLES_MIN: Final = 64
 _TIMED_IMAGES: Final = 32
 
 
-def sample_s(experiment: Experiment) -> float:
+def sample_s(plan: LoadedPlan) -> float:
     """Returns the seconds that each of `score.samples` adds to a scoring of all generators.
 
     It is 0 unless a site model is scored by the usual scorer of a user's images, or by DINOv2.
     """
-    if not experiment.model.sites or experiment.config.scorer not in (EFFICIENTNET, DINO):
+    if not plan.model.sites or plan.config.scorer not in (EFFICIENTNET, DINO):
         return 0.0
-    scoring, generator_P = experiment.scoring, experiment.random_vectors["G"].to(experiment.device)
+    scoring, generator_P = plan.scoring, plan.random_vectors["G"].to(plan.device)
     for count in (1, _TIMED_IMAGES):  # the first pass loads the networks
         start_s = time.thread_time()
         activations(scoring.scorer, scoring.part_of_all(generator_P, EVERYONE, count))
-    return (time.thread_time() - start_s) / _TIMED_IMAGES * len(experiment.generators)
+    return (time.thread_time() - start_s) / _TIMED_IMAGES * len(plan.generators)
 
 
 def scores_in_time(
@@ -63,7 +63,7 @@ def scores_in_time(
 
 
 def fewer_scorings(
-    experiment: Experiment, limit_s: float, given: Collection[str], *, is_one_node: bool = True
+    plan: LoadedPlan, limit_s: float, given: Collection[str], *, is_one_node: bool = True
 ) -> dict[str, int]:
     """Returns a lower `score.times` if daemons need one. Previews come with the scores.
 
@@ -72,8 +72,8 @@ def fewer_scorings(
     Args:
         is_one_node: whether this machine runs only one of the nodes.
     """
-    score, generators = experiment.config.score, len(experiment.generators)
-    if "score.times" in given or not (experiment.scoring.can_score or score.shared):
+    score, generators = plan.config.score, len(plan.generators)
+    if "score.times" in given or not (plan.scoring.can_score or score.shared):
         return {}
-    at_once = generators if is_one_node else min(experiment.threads, generators)
-    return scores_in_time(score, sample_s(experiment) / at_once, limit_s, given, closing=0)
+    at_once = generators if is_one_node else min(plan.threads, generators)
+    return scores_in_time(score, sample_s(plan) / at_once, limit_s, given, closing=0)

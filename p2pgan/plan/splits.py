@@ -17,7 +17,7 @@ from p2pgan.data.datasets import Split
 from p2pgan.data.images.cache import private
 from p2pgan.errors import RecordError
 from p2pgan.files import made_whole
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory
 
 NAME: Final = "split.json"
@@ -40,7 +40,7 @@ class _Version(msgspec.Struct):
     format: int
 
 
-def record_split(plan: Experiment, node: str | None, directory: RunDirectory) -> None:
+def record_split(plan: LoadedPlan, node: str | None, directory: RunDirectory) -> None:
     """Records the test images of the daemon `node`, or with `None` those of a new simulation.
 
     A daemon may find other images at a later start. It then keeps only the test images that all of
@@ -65,7 +65,7 @@ def record_split(plan: Experiment, node: str | None, directory: RunDirectory) ->
     _write(folder / NAME, sites)
 
 
-def _owners(plan: Experiment) -> list[str]:
+def _owners(plan: LoadedPlan) -> list[str]:
     """Returns the node of each of the data set's splits, or "" where it has no single one."""
     count = len(plan.dataset.splits)
     if count == 1 or count != len(plan.tests):

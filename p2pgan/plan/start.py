@@ -1,8 +1,8 @@
-"""The start of a run: its directory with `run.toml`, and the first records of its log."""
+"""The start of a run, or its resumption: its directory with `run.toml`, and its first records."""
 
 import platform
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cache
 from pathlib import Path
 from statistics import fmean
@@ -10,83 +10,96 @@ from typing import Any, Final, Literal
 
 import msgspec
 import numpy as np
+import tomli_w
 import torch
+from msgspec.structs import replace
 
 from p2pgan import __version__
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import RUN_TABLE, all_settings, to_toml, without_places
+from p2pgan.config.toml import (
+    RUN_TABLE,
+    all_settings,
+    config_from,
+    merge,
+    nested,
+    read_settings,
+    to_toml,
+    value_of,
+    without_places,
+)
 from p2pgan.data.benchmarks.catalog import LABELS
-from p2pgan.data.datasets import OWN
-from p2pgan.errors import ConfigError
+from p2pgan.data.datasets import DATASETS, OWN
+from p2pgan.errors import ConfigError, RecordError
+from p2pgan.files import make_private
 from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.averaging import power_of_two
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.batches import over_budget
 from p2pgan.plan.images import site_names
-from p2pgan.plan.plan import RunPlan
-from p2pgan.plan.private_folder import keep_private
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.promise import recorded
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.record.schema import FaultInjected, RunStarted, Shard
 from p2pgan.record.writer import exclusive
 from p2pgan.stored.settings import FORMAT
+from p2pgan.user_code import is_own
 
 SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2", "efficientnet")
 """Scorers so slow that a daemon skips scoring real images at its start, to not delay its peers."""
 
 
-def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> RunDirectory:
+def begin(plan: Plan, out: Path | None, overlay: Overlay, **about: Any) -> RunDirectory:
     """Creates a run directory, and writes the run's configuration and overlay into it.
 
     Args:
-        design: the plan of the run.
+        plan: the run's plan.
         out: the directory; `None`: a new one under `runs/`.
         overlay: the overlay to save, with the nodes' addresses if they are separate processes.
         about: more entries for the `[run]` table of `run.toml`, such as the kind of simulator.
     Raises:
         RecordError: if the directory is not empty or cannot be written.
     """
-    config = design.config
-    name = f"{config.algorithm}-{design.data_name}-n{config.nodes}-s{config.seed}"
-    start = start_of(design)
+    config = plan.config
+    name = f"{config.algorithm}-{plan.data_name}-n{config.nodes}-s{config.seed}"
+    start = start_of(plan)
     directory = RunDirectory.create(out, name=name)
     with exclusive(directory.path):
         RunDirectory.create(directory.path, name=name)  # another job may have filled it just now
         keep_private(config, directory)
         if start is not None:
-            save(directory.start, start, design.model)
-        _describe(design, overlay, directory, about)
+            save(directory.start, start, plan.model)
+        _describe(plan, overlay, directory, about)
         keep_private(config, directory)
     return directory
 
 
-def _describe(
-    design: RunPlan, overlay: Overlay, directory: RunDirectory, more: dict[str, Any]
-) -> None:
+def _describe(plan: Plan, overlay: Overlay, directory: RunDirectory, more: dict[str, Any]) -> None:
     """Writes a new run's configuration, overlay and privacy guarantee."""
-    config = design.config
+    config = plan.config
     about = {
         "format": FORMAT,
         "name": directory.path.name,
         "versions": versions(),
         "commit": commit() or "",
-        "threads": design.threads,  # it determines the blocks, and so the rounding
+        "threads": plan.threads,  # it determines the blocks, and so the rounding
         **more,
     }
-    if design.model.fingerprint:
-        about["fingerprint"] = design.model.fingerprint
-    if isinstance(design, Experiment) and all(map(str.isdigit, design.nodes)):
-        names = site_names(config, design.nodes)
+    if plan.model.fingerprint:
+        about["fingerprint"] = plan.model.fingerprint
+    if isinstance(plan, LoadedPlan) and all(map(str.isdigit, plan.nodes)):
+        names = site_names(config, plan.nodes)
         about |= {"sites": names} if [*names] != [*names.values()] else {}
     write_text_atomic(directory.run_toml, to_toml(config, **{RUN_TABLE: about}))
     overlay_files.write(overlay, directory.overlay_json)
-    if isinstance(design, Experiment):
-        recorded(design, None, directory)
+    if isinstance(plan, LoadedPlan):
+        recorded(plan, None, directory)
 
 
-def start_of(plan: RunPlan) -> Checkpoint | None:
+def start_of(plan: Plan) -> Checkpoint | None:
     """Returns the initial weights that `start_from` names, or `None` if that setting is unset.
 
     Raises:
@@ -94,7 +107,7 @@ def start_of(plan: RunPlan) -> Checkpoint | None:
     """
     if plan.config.start_from is None:
         return None
-    if not isinstance(plan, Experiment):
+    if not isinstance(plan, LoadedPlan):
         raise ConfigError(
             message="a checkpoint can only be loaded with `virtual.train=networks`", at="--from"
         )
@@ -150,7 +163,7 @@ def commit() -> str | None:
 
 
 def first_record(
-    plan: RunPlan,
+    plan: Plan,
     time: Literal["virtual"] | None = None,
     *,
     node: str | None = None,
@@ -162,7 +175,7 @@ def first_record(
     `node` is the node that writes the log; `None` for a simulation of all nodes.
     """
     record = run_started(plan.config, time, is_anew=is_anew)
-    if not isinstance(plan, Experiment):
+    if not isinstance(plan, LoadedPlan):
         return record
     record.config["device"] = (
         plan.device.type if plan.config.device == "auto" else plan.config.device
@@ -183,26 +196,136 @@ def first_record(
     return msgspec.structs.replace(record, shards=shards, class_names=names, real_fid=real_fid)
 
 
-def _shard(experiment: Experiment, node: str) -> Shard:
-    config, data, shard = experiment.config, experiment.dataset, experiment.shards[node]
+def _shard(plan: LoadedPlan, node: str) -> Shard:
+    config, data, shard = plan.config, plan.dataset, plan.shards[node]
     if (config.dataset == OWN or config.privacy.is_on) and not config.site.share_classes:
-        counted = None if model_kind(config.model).traits.is_private else experiment.counted(node)
+        counted = None if model_kind(config.model).traits.is_private else plan.counted(node)
         return Shard(images=power_of_two(counted) if counted else None, is_private=True)
     counts = np.bincount(data.labels[shard], minlength=data.classes).tolist()
-    has_classes = data.classes > 1 or any(experiment.own_classes)
+    has_classes = data.classes > 1 or any(plan.own_classes)
     return Shard(images=len(shard), classes=counts if has_classes else None)
 
 
-def _real_fid(experiment: Experiment, nodes: Sequence[str]) -> float:
+def _real_fid(plan: LoadedPlan, nodes: Sequence[str]) -> float:
     """Returns the FID between real training images and test images, as a baseline.
 
     If nodes have their own test images, it is the mean of the FIDs against each node's.
     """
-    scored = [node for node in nodes if node in experiment.generators and node in experiment.tests]
-    if not scored or experiment.scoring.has_all_sites:
-        return experiment.score_real().fid
-    real_KCHW = experiment.scoring.real_images(experiment.config.score.samples)
+    scored = [node for node in nodes if node in plan.generators and node in plan.tests]
+    if not scored or plan.scoring.has_all_sites:
+        return plan.score_real().fid
+    real_KCHW = plan.scoring.real_images(plan.config.score.samples)
     return fmean(
-        experiment.scoring.score_images(real_KCHW, experiment.scoring.reference_of(n)).fid
-        for n in scored
+        plan.scoring.score_images(real_KCHW, plan.scoring.reference_of(n)).fid for n in scored
     )
+
+
+KEYS: Final = ("iterations", "minutes", "replay.alone", "privacy.budget")
+"""The keys of `run.toml` that change when a run is extended."""
+
+
+def stored_config(directory: RunDirectory) -> RunConfig:
+    """Returns the configuration in a run's `run.toml`."""
+    return config_from(read_settings(directory.run_toml), at=str(directory.run_toml))
+
+
+def extended(config: RunConfig, total: int) -> RunConfig:
+    """Returns `config` with its iterations raised to `total`; it never shortens a run.
+
+    For `gossip-samples`, `replay.alone` is rescaled so that the initial phase without exchanges
+    keeps its number of rounds.
+    """
+    if total <= config.iterations:
+        return config
+    replay, every = config.replay, config.exchange_every or 1
+    if not is_own(config.algorithm) and (
+        rounds := algorithm(config.algorithm).rounds_alone(config)
+    ):
+        # The 0.5 makes it round up to the same number of rounds.
+        replay = replace(replay, alone=((rounds - 1) * every + 0.5) / total)
+    return replace(config, iterations=total, replay=replay)
+
+
+def check_budget(
+    plan: Plan, directory: RunDirectory, node: str | None = None, *, repeated: int = 0
+) -> None:
+    """Checks that `privacy.budget` covers all iterations of a resumed or extended run.
+
+    The noise stays the same, so more iterations spend more ε. `node` limits the check to one node.
+    The `repeated` iterations, which earlier starts have lost, count too.
+
+    Raises:
+        ConfigError: if `privacy.budget` is too small.
+    """
+    total, budget = plan.config.iterations, plan.config.privacy.budget
+    if budget is None and total + repeated <= stored_config(directory).iterations:
+        return
+    if not isinstance(plan, LoadedPlan) or not plan.shards:
+        return
+    cost = plan.epsilon(total + repeated, node if node in plan.shards else None)
+    if cost is not None and cost > (budget or 0):
+        error = over_budget(cost, plan.config)
+        again = f"; that includes {repeated:,} which must be repeated" if repeated else ""
+        raise error.changed(message=f"{error.message}{again}")
+
+
+def extend_daemons(plan: Plan, directory: RunDirectory, node: str | None = None) -> None:
+    """Stores a raised length in `run.toml`, when networked nodes resume a run.
+
+    Nothing is written unless `plan` is longer than the stored run.
+
+    Raises:
+        ConfigError: if the run cannot be extended.
+    """
+    check_budget(plan, directory, node)
+    stored, every = stored_config(directory), plan.exchange_every
+    if stored.minutes or plan.config.minutes:
+        if 0 < (stored.minutes or 0) < (plan.config.minutes or 0):
+            store(plan.config, directory, KEYS)
+        return
+    before = stored.iterations
+    if plan.config.iterations <= before:
+        return
+    if not plan.system.can_extend(before):
+        raise ConfigError(
+            message=f"cannot extend this run: with a coordinator, its iterations ({before:,}) must "
+            f"be a multiple of `exchange_every` ({every})",
+            at=str(directory.run_toml),
+            hint="start a new run from this run's weights with `--from CHECKPOINT`",
+        )
+    store(plan.config, directory, KEYS)
+
+
+def store(config: RunConfig, directory: RunDirectory, keys: Iterable[str]) -> bool:
+    """Copies the values of `keys` from `config` into `run.toml`; returns whether any changed."""
+    before = stored_config(directory)
+    values = {key: value_of(config, key) for key in keys}
+    changes = [nested(k, v) for k, v in values.items() if v not in (None, value_of(before, k))]
+    if changes:
+        tables = merge(directory.read_run_toml(), *changes)
+        write_text_atomic(directory.run_toml, tomli_w.dumps(tables))
+    return bool(changes)
+
+
+def is_private(config: RunConfig) -> bool:
+    """Returns whether a run learns from any other images than those of a public data set."""
+    return config.data is not None or config.dataset not in DATASETS
+
+
+def keep_private(config: RunConfig, directory: RunDirectory) -> None:
+    """Closes the folder of a private run to other users, with all that it holds or will hold.
+
+    Raises:
+        RecordError: if the folder belongs to another user, who alone could close it.
+    """
+    if not is_private(config):
+        return
+    try:
+        make_private(directory.path)
+    except OSError as error:
+        raise RecordError(
+            message="cannot close the run directory to other users, who could then read what it "
+            f"shows of your images: {error.strerror or error}",
+            at=str(directory),
+            hint="choose a folder of your own, or a new one inside this one, with `--out`",
+        ) from None

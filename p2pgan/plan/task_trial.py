@@ -4,26 +4,33 @@ The trial of a `Task` steps a disposable copy, with random generators of its own
 layers, refuses state that the run would lose, and finds out whether the task reads labels.
 """
 
+import inspect
 import math
-from collections.abc import Callable
-from contextlib import suppress
+import warnings
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
 import msgspec
 import numpy as np
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 from torch.utils._pytree import tree_map_only
 
 from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.modules import dependence
+from p2pgan.gan.modules.attributes import restored, saved
+from p2pgan.gan.modules.contents import reachable
 from p2pgan.gan.modules.copies import copy_of, in_training
-from p2pgan.gan.modules.randomness import own_randomness, reseed
+from p2pgan.gan.modules.randomness import GENERATORS, own_randomness, reseed
 from p2pgan.gan.modules.shared import moved, values_in
+from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.stepping import on_device
 from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.modules.task_network import (
@@ -35,11 +42,11 @@ from p2pgan.gan.modules.task_network import (
     warn_of_lost,
 )
 from p2pgan.gan.modules.untried import on_examples
-from p2pgan.gan.serialisation import packed
+from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.pixels import as_inputs
 from p2pgan.plan.components import Clock
-from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.own_code.outside import watched
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.own_code.digest import CodeReader, outer_values
 from p2pgan.plan.own_step import example_batches
 from p2pgan.plan.single import with_own_targets
 from p2pgan.plan.validation import check_privacy
@@ -65,7 +72,7 @@ class _Unread(Tensor):
         return super().__torch_function__(func, types, args, kwargs)  # type: ignore[no-untyped-call]
 
 
-def tried(plan: Experiment, clock: Clock | None, say: Say) -> Experiment:
+def tried(plan: LoadedPlan, clock: Clock | None, say: Say) -> LoadedPlan:
     """Tries the task of a new run, and returns the run with its final model and classes.
 
     Raises:
@@ -96,13 +103,13 @@ def tried(plan: Experiment, clock: Clock | None, say: Say) -> Experiment:
         return _with_one_class_list(plan, trial.reads_labels, say)
 
 
-def for_learner(plan: Experiment, say: Say) -> Experiment:
+def for_learner(plan: LoadedPlan, say: Say) -> LoadedPlan:
     """Returns the run of a user's `Learner` with its targets and its list of classes."""
     plan = _with_one_class_list(plan, lambda: True, say)
     return for_modules(replace(plan, dataset=with_own_targets(plan.model, plan.dataset)))
 
 
-def for_modules(plan: Experiment) -> Experiment:
+def for_modules(plan: LoadedPlan) -> LoadedPlan:
     """Tries a user's `Learner` or discriminator on real examples, and returns the adapted run.
 
     Raises:
@@ -125,7 +132,7 @@ def for_modules(plan: Experiment) -> Experiment:
 class _Trial:
     """Runs disposable copies of a task on one real batch. `seed` is from `own_randomness`."""
 
-    plan: Experiment
+    plan: LoadedPlan
     node: str
     batch: Any
     seed: Callable[..., None]
@@ -235,8 +242,8 @@ class _Trial:
 
 
 def _with_one_class_list(
-    plan: Experiment, reads_labels: Callable[[], bool], say: Say
-) -> Experiment:
+    plan: LoadedPlan, reads_labels: Callable[[], bool], say: Say
+) -> LoadedPlan:
     """Makes the sites' class names a setting of the run, if its model reads labels.
 
     Every node then numbers its classes by that list, and nodes with another list are refused. The
@@ -252,7 +259,7 @@ def _with_one_class_list(
     return replace(plan, config=msgspec.structs.replace(config, classes=names))
 
 
-def _with_classes_of_streams(plan: Experiment, reads_labels: Callable[[], bool]) -> Experiment:
+def _with_classes_of_streams(plan: LoadedPlan, reads_labels: Callable[[], bool]) -> LoadedPlan:
     """Checks that data sets which name their classes agree, and lets nodes compare those names."""
     lists = {f"node `{node}`": one.classes for node, one in plan.streams.items() if one.classes}
     if not lists or not reads_labels():
@@ -269,3 +276,61 @@ def _with_classes_of_streams(plan: Experiment, reads_labels: Callable[[], bool])
                 hint="number all data sets by one list, and give it to them as `classes`",
             )
     return replace(plan, dataset=replace(plan.dataset, class_names=names))
+
+
+_DATA: Final = (int, float, list, dict, set, deque, np.ndarray, Tensor, nn.Module)
+
+_VALUES_MAX: Final = 10_000_000
+"""A variable with more numbers than this is taken for constant data, and is not copied."""
+
+_Variable = tuple[Callable[[], Any], Callable[[Any], object]]
+"""The functions that read and write a variable."""
+
+
+@contextmanager
+def watched(task: nn.Module, place: str) -> Iterator[None]:
+    """Restores the variables outside a task that the `with` block changes, and warns of them."""
+    variables = {name: one for name, one in _variables(task) if _is_state(one[0]())}
+    before = {name: packed(saved(read())) for name, (read, _) in variables.items()}
+    changed = []
+    try:
+        yield
+    finally:
+        for name, (read, write) in variables.items():
+            if packed(saved(read())) != before[name]:
+                device = next((one.device for one in _tensors(read())), CPU)
+                write(restored(read(), unpacked(before[name], CPU), device))
+                changed.append(name)
+    if changed:
+        warnings.warn(
+            f"the task at {place} changes {names_text(changed)}, which no checkpoint holds and all "
+            "nodes of a simulation share; keep what training needs in attributes of `self`",
+            stacklevel=1,
+        )
+
+
+def _variables(task: nn.Module) -> Iterator[tuple[str, _Variable]]:
+    """Yields the attributes of the user's classes in a task, and what their methods refer to."""
+    reader = CodeReader({type(task).__module__.partition(".")[0]})
+    kinds = dict.fromkeys(kind for part in task.modules() for kind in type(part).__mro__)
+    for kind in (kind for kind in kinds if not reader._is_library(kind)):
+        for name, member in vars(kind).items():
+            if inspect.isfunction(member):
+                known = member.__globals__
+                for outer, value in outer_values(member).items():
+                    if outer in known and known[outer] is value:
+                        yield outer, (partial(known.get, outer), partial(known.__setitem__, outer))
+            elif not name.startswith("__"):
+                both = partial(getattr, kind, name), partial(setattr, kind, name)
+                yield f"{kind.__name__}.{name}", both
+
+
+def _tensors(value: object) -> list[Tensor]:
+    return [one for one in reachable(value, set()) if isinstance(one, Tensor)]
+
+
+def _is_state(value: object) -> bool:
+    if not isinstance(value, _DATA + GENERATORS):
+        return False
+    arrays = (one for one in reachable(value, set()) if isinstance(one, Tensor | np.ndarray))
+    return sum(math.prod(one.shape) for one in arrays) <= _VALUES_MAX

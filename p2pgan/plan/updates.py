@@ -16,7 +16,7 @@ from torch import Tensor
 from p2pgan.compression.formats import WORD_BYTES
 from p2pgan.compression.sparse import change_of, changed, joined, parted
 from p2pgan.mixing.coordinator import ParameterServer
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.types import NETS, Net
 
 LOSS: Final = struct.Struct("<f")
@@ -40,7 +40,7 @@ class UpdateWriter:
 
     STATE: ClassVar = {"left": "_left"}
 
-    def __init__(self, plan: RunPlan) -> None:
+    def __init__(self, plan: Plan) -> None:
         self._plan = plan
         self._left: dict[Net, Tensor] = {}
         """The compression error of the last update, `(T,)` for each network."""
@@ -66,7 +66,7 @@ class UpdateWriter:
         return joined([*parts, LOSS.pack(torch.tensor(loss).item() if loss else 0.0)])
 
 
-def read_update(plan: RunPlan, data: bytes) -> Update:
+def read_update(plan: Plan, data: bytes) -> Update:
     """Decodes a worker's weight changes and loss; raises `ValueError` if they are malformed."""
     *parts, loss = parted(data, len(NETS) + 1)
     if len(loss) != LOSS.size:
@@ -75,19 +75,19 @@ def read_update(plan: RunPlan, data: bytes) -> Update:
     return Update(changes, *LOSS.unpack(loss))
 
 
-def _decoded(plan: RunPlan, net: Net, data: bytes) -> Tensor:
+def _decoded(plan: Plan, net: Net, data: bytes) -> Tensor:
     if plan.sparse:
         return torch.from_numpy(plan.sparse[net]._values(data))
     return plan.codecs[net].from_bytes(data)
 
 
-def most_update_bytes(plan: RunPlan) -> int:
+def most_update_bytes(plan: Plan) -> int:
     """Returns the maximum size in bytes of a worker's encoded weight changes and loss."""
     sizes = [plan.sparse[net].most_bytes if plan.sparse else plan.codecs[net].bytes for net in NETS]
     return sum(WORD_BYTES + size for size in (*sizes, LOSS.size))
 
 
-def parameter_servers(plan: RunPlan, models: Vectors) -> dict[Net, ParameterServer]:
+def parameter_servers(plan: Plan, models: Vectors) -> dict[Net, ParameterServer]:
     """Returns the parameter servers of an asynchronous run, which change `models` in place."""
     fl, networks = plan.config.fl, plan.model.networks
     rule = plan.algorithm.staleness if fl.staleness == "auto" else fl.staleness
@@ -97,7 +97,7 @@ def parameter_servers(plan: RunPlan, models: Vectors) -> dict[Net, ParameterServ
     }
 
 
-def applied(plan: RunPlan, updates: Sequence[Update], net: Net, model_P: Tensor) -> list[Tensor]:
+def applied(plan: Plan, updates: Sequence[Update], net: Net, model_P: Tensor) -> list[Tensor]:
     """Returns one weight vector per update: `model_P` with that worker's changes to `net` added."""
     trained = plan.model.networks[net].parameters
     return [changed(model_P, one.changes[net].to(model_P), trained) for one in updates]

@@ -25,7 +25,7 @@ from p2pgan.mixing.coordinator import batch_count
 from p2pgan.mixing.robust import aggregator, check_rows, rows_min
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.compatibility import check
-from p2pgan.plan.plan import RunPlan, for_classes
+from p2pgan.plan.plan import Plan, for_classes
 from p2pgan.plan.single import check_examples
 from p2pgan.plan.systems import system_of
 from p2pgan.types import NETS, Net
@@ -320,7 +320,7 @@ def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> No
         )
 
 
-def check_own_draw(plan: RunPlan) -> None:
+def check_own_draw(plan: Plan) -> None:
     """Tests a user's function for choosing gossip partners on the first rounds of all nodes.
 
     Raises:

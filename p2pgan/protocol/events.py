@@ -8,7 +8,7 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from p2pgan.config.uncertainty import Uncertainty
+from p2pgan.config.scorers import Uncertainty
 from p2pgan.protocol.messages import Message
 
 

@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from p2pgan.config.uncertainty import Uncertainty
+from p2pgan.config.scorers import Uncertainty
 from p2pgan.protocol.events import ScoringDone
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.vectors.gate import reason_of

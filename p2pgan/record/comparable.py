@@ -4,7 +4,7 @@ import math
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
-from p2pgan.config.uncertainty import FEW_TESTS, Uncertainty, has_risen, is_lower
+from p2pgan.config.scorers import FEW_TESTS, Uncertainty, has_risen, is_lower
 from p2pgan.record.schema import Agreed, Averaged, Record, RunStarted, Scores
 
 SAME_GENERATOR: Final = "all nodes hold the same generator"

@@ -8,8 +8,7 @@ import msgspec
 import numpy as np
 
 from p2pgan.config.model_kind import model_kind
-from p2pgan.config.scorers import OF_SINGLE, scorer_of
-from p2pgan.config.uncertainty import has_risen, is_lower
+from p2pgan.config.scorers import OF_SINGLE, has_risen, is_lower, scorer_of
 from p2pgan.record.schema import RunOutcome, Shard
 from p2pgan.record.scores import Spread
 

@@ -51,7 +51,7 @@ from p2pgan.gan.scoring.search import (
 from p2pgan.gan.scoring.utility import Labels
 from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.results.copying import LOOKED_UP, CopyCheck
 from p2pgan.results.evaluation import held_out_patients, synthetic_set
 from p2pgan.results.site_images import held_out_of, one_of_each
@@ -294,7 +294,7 @@ class Auditor(CopyCheck):
 
 
 def attack_on_discriminator(
-    plan: Experiment, node: str, vector_P: Tensor
+    plan: LoadedPlan, node: str, vector_P: Tensor
 ) -> tuple[Attack, Attack | None]:
     """Runs a membership-inference attack on a node's discriminator (flat weights `vector_P`).
 

@@ -18,8 +18,8 @@ from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.images.cache import remembered
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.sites.groups import SizeTable
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import site_names
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import withdrawn
 from p2pgan.results.audited_joint import learned_part
 from p2pgan.results.saved import Run
@@ -103,7 +103,7 @@ def _site(name: str, data: Dataset, sampler: Sampler) -> Site:
     return Site(name, learned_part(data, sampler), sampler)
 
 
-def _of_node(run: Run, plan: Experiment, whole: Sampler, node: str) -> Sampler:
+def _of_node(run: Run, plan: LoadedPlan, whole: Sampler, node: str) -> Sampler:
     """Returns a sampler of a node's part, even of one that has withdrawn from a `joint-` model.
 
     The weights still make that node's images for anyone who writes its image counts back.
@@ -122,7 +122,7 @@ def _is_same(path: str, other: str) -> bool:
     return Path(path).expanduser().resolve() == Path(other).expanduser().resolve()
 
 
-def _images_at(plan: Experiment, node: str) -> Dataset:
+def _images_at(plan: LoadedPlan, node: str) -> Dataset:
     """Returns the training and held-out images of one node of a simulation."""
     return part_of(plan.dataset, plan.shards[node], held_out_of(plan, node))
 

@@ -12,7 +12,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.devices import in_float64
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.situation import has_own_images
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import Problem, Scores
@@ -47,7 +47,7 @@ def _spacing(images_KCHW: Tensor) -> float:
 
 
 def failure(
-    plan: Experiment, vector_P: Tensor, node: str, iterations: int
+    plan: LoadedPlan, vector_P: Tensor, node: str, iterations: int
 ) -> Literal["collapsed", "diverged", ""]:
     """Checks whether a node's generator (flat weights `vector_P`) has failed.
 
@@ -87,7 +87,7 @@ _ITERATIONS_MIN: Final = 100
 """The scores of a shorter run say little."""
 
 
-def ruined(plan: Experiment, directory: RunDirectory, nodes: Collection[str]) -> list[Problem]:
+def ruined(plan: LoadedPlan, directory: RunDirectory, nodes: Collection[str]) -> list[Problem]:
     """Returns a problem for those of `nodes` whose last score is far worse than their best.
 
     A score on one site's images does not count, since it rises as the site learns the others'.

@@ -10,10 +10,10 @@ from torch import Tensor
 
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import load, save
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.fingerprint import fingerprint_of
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import has_exact_mean
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.record.outcome import Facts, assess
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Problem, RunOutcome
@@ -28,7 +28,7 @@ _CUT = (
 )
 
 
-def holders(plan: RunPlan, directory: RunDirectory, nodes: Collection[str] | None) -> list[str]:
+def holders(plan: Plan, directory: RunDirectory, nodes: Collection[str] | None) -> list[str]:
     """Returns the honest ones of `nodes`, or of all nodes, that have saved a result of the run."""
     hubs = [hub for hub in plan.system.hubs if directory.checkpoint(hub).is_file()]
     owners = (node for node in hubs or plan.generators if nodes is None or node in nodes)
@@ -36,7 +36,7 @@ def holders(plan: RunPlan, directory: RunDirectory, nodes: Collection[str] | Non
 
 
 def conclude(
-    plan: RunPlan, directory: RunDirectory, facts: Facts, nodes: Collection[str] | None = None
+    plan: Plan, directory: RunDirectory, facts: Facts, nodes: Collection[str] | None = None
 ) -> RunOutcome:
     """Adds what the checkpoints of `nodes` show to the facts, and returns the run's outcome.
 
@@ -49,15 +49,15 @@ def conclude(
         vector_P = load(directory.checkpoint(node), plan.model).generator
         facts.fingerprints[node] = fingerprint_of(vector_P)
         facts.problems += unusable(plan, vector_P, node, iterations)
-        if isinstance(plan, Experiment) and vector_P.isfinite().all():
+        if isinstance(plan, LoadedPlan) and vector_P.isfinite().all():
             is_result = node in ended or node not in facts.nodes
             facts.problems += _gaps(plan, vector_P, node) if is_result else ()
-    if isinstance(plan, Experiment) and not facts.is_interrupted and may_near(plan, iterations):
+    if isinstance(plan, LoadedPlan) and not facts.is_interrupted and may_near(plan, iterations):
         results = [node for node in saved if node in ended or node not in facts.nodes]
         if some := examined(plan, {node: facts.fingerprints[node] for node in results}):
             vectors = {n: load(directory.checkpoint(some[n]), plan.model).generator for n in some}
             facts.problems += nearing(plan, vectors) or inherited_nearing(plan)
-    if isinstance(plan, Experiment) and not facts.is_interrupted:
+    if isinstance(plan, LoadedPlan) and not facts.is_interrupted:
         facts.problems += ruined(plan, directory, saved)
     if plan.config.final != "none" and not facts.is_interrupted:
         apart = nodes_apart(plan, directory, [node for node in saved if node in ended])
@@ -67,15 +67,15 @@ def conclude(
         ]
     outcome = assess(facts)
     fields = msgspec.to_builtins(outcome)
-    for path in map(directory.checkpoint, saved if isinstance(plan, Experiment) else ()):
+    for path in map(directory.checkpoint, saved if isinstance(plan, LoadedPlan) else ()):
         with suppress(CheckpointError):  # on a full disk, the networks stay as they are
             save(path, replace(load(path, plan.model), outcome=fields), plan.model)
     return outcome
 
 
-def unusable(plan: RunPlan, vector_P: Tensor, node: str, iterations: int) -> list[Problem]:
+def unusable(plan: Plan, vector_P: Tensor, node: str, iterations: int) -> list[Problem]:
     """Returns a problem if a node's generator has diverged or collapsed."""
-    if not isinstance(plan, Experiment):
+    if not isinstance(plan, LoadedPlan):
         return []
     is_task = plan.model.step == "own"
     if plan.model.objective is None:
@@ -90,7 +90,7 @@ def unusable(plan: RunPlan, vector_P: Tensor, node: str, iterations: int) -> lis
     return [Problem(code=code, nodes=[node], remedy=remedy)] if code else []
 
 
-def _gaps(plan: Experiment, vector_P: Tensor, node: str) -> Iterator[Problem]:
+def _gaps(plan: LoadedPlan, vector_P: Tensor, node: str) -> Iterator[Problem]:
     """Yields what a shared generator has not learned, if it tells sites apart."""
     table, is_shared = plan.size_table, "G" in plan.algorithm.mixed or plan.algorithm.is_split
     if table is None:
@@ -109,7 +109,7 @@ _NEAR, _NEAR_IF_ROUNDED = 0.005, 0.03
 """The relative distances within which rounds of averaging have made two generators the same."""
 
 
-def nodes_apart(plan: RunPlan, directory: RunDirectory, nodes: Collection[str]) -> list[str]:
+def nodes_apart(plan: Plan, directory: RunDirectory, nodes: Collection[str]) -> list[str]:
     """Returns those of `nodes` whose saved generator differs from that of most of them.
 
     The result is empty for a run that need not end with one generator.

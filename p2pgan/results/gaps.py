@@ -11,7 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.model import Model
 from p2pgan.gan.sampler import unknown_classes
 from p2pgan.gan.sites.family import Finding
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.record.problems import disagreement_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Disagreement, Problem, SitesCompared
@@ -99,7 +99,7 @@ def learned_disagreements(
     return None if found is None else disagreements(found, classes)
 
 
-def sites_compared(plan: RunPlan, generator_V: Tensor, iterations: int) -> SitesCompared | None:
+def sites_compared(plan: Plan, generator_V: Tensor, iterations: int) -> SitesCompared | None:
     """Returns the record that goes with a generator's scores, if its sites can be compared."""
     if (table := plan.size_table) is None:
         return None

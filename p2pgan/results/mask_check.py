@@ -17,8 +17,8 @@ from p2pgan.gan.sampler import Sampler, masked_set
 from p2pgan.gan.scoring.mask_likeness import Difference, differences
 from p2pgan.gan.sites.family import SiteImages
 from p2pgan.gan.sites.groups import SizeTable
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import site_names
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.scoring import spread_out
 from p2pgan.record.schema import Problem
 from p2pgan.results.gaps import shortness
@@ -47,7 +47,7 @@ _WORDS: Final = {
 }
 
 
-def route_lines(plan: Experiment) -> Iterator[str]:
+def route_lines(plan: LoadedPlan) -> Iterator[str]:
     """Yields which labels have their shapes drawn, and which learned, at this process's sites."""
     labels, sites = plan.config.mask_labels, defaultdict[str, list[str]](list)
     for node, layouts in _layouts(plan, _examined(plan)).items():
@@ -61,12 +61,12 @@ def route_lines(plan: Experiment) -> Iterator[str]:
         yield f"masks{at}: the shapes {text} (`mask_shapes`)"
 
 
-def _examined(plan: Experiment) -> list[str]:
+def _examined(plan: LoadedPlan) -> list[str]:
     has_masks = plan.dataset.masks is not None
     return spread_out([node for node in plan.shards if has_masks], _SITES_MAX)
 
 
-def _layouts(plan: Experiment, nodes: Sequence[str]) -> dict[str, dict[int, str]]:
+def _layouts(plan: LoadedPlan, nodes: Sequence[str]) -> dict[str, dict[int, str]]:
     """Returns the kind of each label, from 0, that has a layout at each of these nodes."""
     if not nodes:
         return {}
@@ -77,12 +77,12 @@ def _layouts(plan: Experiment, nodes: Sequence[str]) -> dict[str, dict[int, str]
     return {node: {**own.layouts} for node, own in zip(nodes, examples, strict=True)}
 
 
-def _name(plan: Experiment, node: str) -> str:
+def _name(plan: LoadedPlan, node: str) -> str:
     return site_names(plan.config, plan.nodes).get(node, node)
 
 
 def unlike_masks(
-    plan: Experiment, generator_P: Tensor, table: SizeTable, sites: Collection[str]
+    plan: LoadedPlan, generator_P: Tensor, table: SizeTable, sites: Collection[str]
 ) -> Iterator[Problem]:
     """Yields a problem for each of these sites whose masks are clearly unlike those made for it."""
     labels = plan.config.mask_labels
@@ -108,7 +108,7 @@ def unlike_masks(
         yield Problem(code="unlike_masks", nodes=[node], text=text, remedy=remedy)
 
 
-def _real_masks(plan: Experiment, node: str) -> np.ndarray:
+def _real_masks(plan: LoadedPlan, node: str) -> np.ndarray:
     """Returns a site's held-out masks. Those are often few, so training masks fill them up."""
     data, rng = plan.dataset, stream(plan.config.seed, node, "sheet")
     assert data.masks is not None

@@ -12,8 +12,8 @@ from p2pgan.data.datasets import OWN, SITES, Dataset
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.gan.scoring.search import Search, in_parts
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.inheritance import header_of_start
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.scoring import spread_out
 from p2pgan.record.schema import Problem, RunOutcome
 from p2pgan.seeds import EVERYONE, stream
@@ -36,7 +36,7 @@ def independent_tests(data: Dataset, rng: np.random.Generator) -> np.ndarray:
     return order[np.sort(np.unique(data.test_patients[order], return_index=True)[1])]
 
 
-def may_near(plan: Experiment, iterations: int) -> bool:
+def may_near(plan: LoadedPlan, iterations: int) -> bool:
     """Whether a run can have learned images by heart, so that a search is worth its time."""
     config = plan.config
     if plan.model.objective or config.privacy.is_on:
@@ -48,7 +48,7 @@ def may_near(plan: Experiment, iterations: int) -> bool:
     return config.start_from is not None or (has_repeated and iterations >= _ITERATIONS_MIN)
 
 
-def examined(plan: Experiment, fingerprints: Mapping[str, str]) -> dict[str, str]:
+def examined(plan: LoadedPlan, fingerprints: Mapping[str, str]) -> dict[str, str]:
     """Returns the nodes whose samples are searched, each with the holder of its generator.
 
     A small site has few of a generator's samples, and is copied first. A model that tells sites
@@ -66,7 +66,7 @@ def examined(plan: Experiment, fingerprints: Mapping[str, str]) -> dict[str, str
     return {node: node for node in spread_out([*different.values()], _EXAMINED_MAX)}
 
 
-def nearing(plan: Experiment, generators: Mapping[str, Tensor]) -> list[Problem]:
+def nearing(plan: LoadedPlan, generators: Mapping[str, Tensor]) -> list[Problem]:
     """Returns a problem if too many samples of any of these nodes' generators count as copies.
 
     A site often has few held-out images, so training images stand in for the missing ones. Each is
@@ -98,7 +98,7 @@ def nearing(plan: Experiment, generators: Mapping[str, Tensor]) -> list[Problem]
     return [Problem(code="nears_images", nodes=[*shares], text=text)]
 
 
-def inherited_nearing(plan: Experiment) -> list[Problem]:
+def inherited_nearing(plan: LoadedPlan) -> list[Problem]:
     """Returns a problem if the run starts from a generator that has had this one.
 
     The search sees only this run's images, and not those that the generator has learned earlier.

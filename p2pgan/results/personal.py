@@ -20,9 +20,9 @@ from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.fingerprint import digest_of
-from p2pgan.plan.private_folder import keep_private
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.start import keep_private
 from p2pgan.record.rundir import to_json, withdrawn, write_text_atomic
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import held_out_of
@@ -113,21 +113,21 @@ def _figures(scores: Scores) -> dict[str, float | None]:
     return {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples, **margin}
 
 
-def _scored(judge: Experiment, networks: Checkpoint, node: str) -> Scores:
+def _scored(judge: LoadedPlan, networks: Checkpoint, node: str) -> Scores:
     judge.local_states[node] = lambda: networks.local
     return judge.scoring._result_scores(networks.generator, node)
 
 
-def own_tests(experiment: Experiment, node: str) -> Indices:
+def own_tests(plan: LoadedPlan, node: str) -> Indices:
     """Returns the indices of the test images on which a node's fine-tuned networks are scored.
 
     If the node has no test images of its own, the common test set is subsampled to match the class
     distribution of the node's training images.
     """
-    if node in experiment.tests:
-        return experiment.tests[node]
-    data, chosen = experiment.dataset, held_out_of(experiment, node)
-    if np.isin(data.test_labels[chosen], data.labels[experiment.shards[node]]).sum() < 2:
+    if node in plan.tests:
+        return plan.tests[node]
+    data, chosen = plan.dataset, held_out_of(plan, node)
+    if np.isin(data.test_labels[chosen], data.labels[plan.shards[node]]).sum() < 2:
         message = "cannot score this node: fewer than 2 test images match its training classes"
         raise ConfigError(message=message, at=f"node `{node}`")
     return chosen

@@ -39,14 +39,14 @@ from p2pgan.gan.stretching import stretched
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.defaults import is_built_in
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import unheard
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.min_patients import unlisted_classes
 from p2pgan.plan.plan import model_of
 from p2pgan.plan.prepare import prepare_results
-from p2pgan.plan.resume import stored_config
 from p2pgan.plan.scoring import sample_noise, spread_out
 from p2pgan.plan.splits import stored_splits
+from p2pgan.plan.start import stored_config
 from p2pgan.plan.systems import system_of
 from p2pgan.record.rundir import RunDirectory, check_erased, withdrawn
 from p2pgan.results.summary import quality_summary
@@ -435,8 +435,8 @@ class Run:
 
     def prepared(
         self, data_dir: Path, score: ScoreConfig, data: str | None, *, trains: bool = False
-    ) -> Callable[[str], Experiment]:
-        """Returns a function that takes a node id and loads the `Experiment` for scoring it.
+    ) -> Callable[[str], LoadedPlan]:
+        """Returns a function that takes a node id and loads the `LoadedPlan` for scoring it.
 
         `score` replaces the run's score settings. `data` is the path of the real images to use;
         `None` means those that the node trained on.
@@ -452,7 +452,7 @@ class Run:
         )
 
         @cache
-        def of_images(place: str | None) -> Experiment:
+        def of_images(place: str | None) -> LoadedPlan:
             whole = {} if place is None else {"partition": "iid", "images": None}
             # Images given by the user are compared with the generator's output for all sites.
             own = msgspec.structs.replace(score, all_sites=score.all_sites and data is None)
@@ -466,13 +466,13 @@ class Run:
             say = self.say
             if data is None and not is_built_in(config):
                 say = without_plan(say)
-            experiment = prepare_results(changed, data_dir, stored_splits(self.directory), say)
+            plan = prepare_results(changed, data_dir, stored_splits(self.directory), say)
             if config.mask_void and not trains:  # samples have no void pixels to compare with
-                experiment = replace(experiment, dataset=experiment.dataset._without_void())
-            experiment.read_local_states({node: self.file(node) for node in self.saved_nodes})
-            return experiment
+                plan = replace(plan, dataset=plan.dataset._without_void())
+            plan.read_local_states({node: self.file(node) for node in self.saved_nodes})
+            return plan
 
-        def of_node(node: str) -> Experiment:
+        def of_node(node: str) -> LoadedPlan:
             if data is None and config.dataset == OWN:
                 if (place := remembered(self.directory.path, node)) is None:
                     raise ConfigError(

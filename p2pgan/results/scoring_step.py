@@ -13,8 +13,8 @@ from p2pgan.files import made_whole
 from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, Rating, about_of, encode
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.scoring.sums import SharedReference
-from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.scoring import as_logged, scores_record
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
@@ -25,14 +25,14 @@ from p2pgan.types import COORDINATOR
 BEST: Final = "best.safetensors"
 
 
-def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | None) -> None:
+def keep_if_best(plan: Plan, last: Path, networks: Checkpoint, fid: float | None) -> None:
     """Saves `networks` as the node's `best.safetensors` if `fid` is its lowest FID so far.
 
     `last` is the path of the node's latest checkpoint, in the same folder. A collapsed generator is
     never saved. The file holds its own score, so the comparison survives a restart. It is not
     flushed to disk, and a failed write does not stop training.
     """
-    if fid is None or not math.isfinite(fid) or not isinstance(plan, Experiment):
+    if fid is None or not math.isfinite(fid) or not isinstance(plan, LoadedPlan):
         return
     path = last.with_name(BEST)
     if (kept := _kept(plan, path)) is not None and kept[0] <= fid:
@@ -49,7 +49,7 @@ def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | N
         part.write_bytes(data)
 
 
-def best_summary(plan: RunPlan, directory: RunDirectory) -> dict[str, Any] | None:
+def best_summary(plan: Plan, directory: RunDirectory) -> dict[str, Any] | None:
     """Describes the run's checkpoint with the lowest FID, for `summary.json`.
 
     Returns its node, FID, iterations and path, or `None` if there is none. Simulated attackers are
@@ -65,7 +65,7 @@ def best_summary(plan: RunPlan, directory: RunDirectory) -> dict[str, Any] | Non
     return {"node": node, "fid": fid, "iterations": about.iterations, "path": path}
 
 
-def _kept(plan: RunPlan, path: Path) -> tuple[float, CheckpointHeader] | None:
+def _kept(plan: Plan, path: Path) -> tuple[float, CheckpointHeader] | None:
     """Returns the FID and header stored in the checkpoint at `path`.
 
     Returns `None` if it has no FID, or one from another scorer or sample count than the run's.
@@ -81,7 +81,7 @@ def _kept(plan: RunPlan, path: Path) -> tuple[float, CheckpointHeader] | None:
 # Keeps the last sound networks of a run that has diverged.
 
 
-def keep_before_divergence(plan: RunPlan, directory: RunDirectory) -> None:
+def keep_before_divergence(plan: Plan, directory: RunDirectory) -> None:
     """Renames each node's latest checkpoint to `best.safetensors`, unless that file exists.
 
     This keeps the only finite weights from being overwritten by diverged ones.
@@ -92,7 +92,7 @@ def keep_before_divergence(plan: RunPlan, directory: RunDirectory) -> None:
 
 
 def score_and_keep(
-    plan: RunPlan,
+    plan: Plan,
     networks: Checkpoint,
     last: Path,
     shared: "SharedReference | None",
@@ -121,7 +121,7 @@ def score_and_keep(
 
 
 def scores_for_log(
-    plan: RunPlan,
+    plan: Plan,
     vector_P: Tensor,
     node: str,
     shared: "SharedReference | None",
@@ -135,7 +135,7 @@ def scores_for_log(
         is_result: whether the run ends with this generator, which may then get more draws.
     """
     real = None if shared is None else shared.real
-    if not isinstance(plan, Experiment):
+    if not isinstance(plan, LoadedPlan):
         return plan.score(vector_P, node, real)
     scoring = plan.scoring
     scores = (scoring._result_scores if is_result else plan.score)(vector_P, node, real)
@@ -143,7 +143,7 @@ def scores_for_log(
 
 
 def record_of(
-    plan: RunPlan,
+    plan: Plan,
     networks: Checkpoint,
     shared: "SharedReference | None",
     epsilon: float | None,
@@ -157,7 +157,7 @@ def record_of(
 
 
 def keep_best(
-    plan: RunPlan, last: Path, networks: Checkpoint, scores: schema.Scores, *, has_tests: bool
+    plan: Plan, last: Path, networks: Checkpoint, scores: schema.Scores, *, has_tests: bool
 ) -> None:
     """Saves `networks` beside the checkpoint `last` if `scores` are the node's best so far."""
     is_shared = not has_tests or (plan.config.score.all_sites and scores.nodes_all is not None)

@@ -17,8 +17,8 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.sampler import Sampler, separated, unknown_classes, with_masks
 from p2pgan.gan.stretching import stretched
 from p2pgan.pixels import Floats, to_float
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import site_names
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.scoring import spread_out
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.saved import Run
@@ -42,7 +42,7 @@ class _Kind(NamedTuple):
     label: int | None = None
 
 
-def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor) -> Path:
+def draw_preview(plan: LoadedPlan, directory: RunDirectory, generator_P: Tensor) -> Path:
     """Writes generated images to the run's `preview.png`, and returns its path.
 
     Each row is labeled with its site and its class, as far as the generator tells them apart.
@@ -56,7 +56,7 @@ def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor)
     return directory.path / _PREVIEW
 
 
-def _generated(plan: Experiment, kind: _Kind, count: int) -> Floats:
+def _generated(plan: LoadedPlan, kind: _Kind, count: int) -> Floats:
     """Returns the samples of a row, with the channels of any masks."""
     if not plan.model.kind.mask_labels:
         return plan.scoring.part_of_all(kind.weights_P, kind.site, count, _label=kind.label).numpy()
@@ -65,7 +65,7 @@ def _generated(plan: Experiment, kind: _Kind, count: int) -> Floats:
     return with_masks(replace(sampler, class_names=tuple(names))).images(count, kind.label)
 
 
-def _real(plan: Experiment, places: np.ndarray) -> Floats:
+def _real(plan: LoadedPlan, places: np.ndarray) -> Floats:
     """Returns some training images in the same form."""
     images_KCHW, masks = to_float(plan.dataset.images[places]), plan.dataset.masks
     if masks is None:
@@ -74,7 +74,7 @@ def _real(plan: Experiment, places: np.ndarray) -> Floats:
     return np.concatenate([images_KCHW, one_hot.transpose(0, 3, 1, 2)], 1)
 
 
-def _draw(plan: Experiment, rows: Mapping[str, Floats]) -> bytes:
+def _draw(plan: LoadedPlan, rows: Mapping[str, Floats]) -> bytes:
     """Draws labeled rows of samples. Below a row with masks, these are drawn over its images."""
     shown = {}
     for name, row in rows.items():
@@ -94,11 +94,11 @@ def side_by_side(samples_KCHW: Floats, channels: int, *, _meaning: Meaning | Non
     return np.concatenate([np.broadcast_to(images_KCHW, drawn_KCHW.shape), drawn_KCHW], 3)
 
 
-def _columns(plan: Experiment) -> int:
+def _columns(plan: LoadedPlan) -> int:
     return max(1, min(_COLUMNS, _WIDTH_MAX // plan.model.image_shape[-1]))
 
 
-def _kinds(plan: Experiment, generator_P: Tensor) -> dict[str, _Kind]:
+def _kinds(plan: LoadedPlan, generator_P: Tensor) -> dict[str, _Kind]:
     """Returns the rows of a preview by their labels.
 
     Each class of each site has a row. If those are too many, each class has one for all sites.
@@ -121,7 +121,7 @@ def _kinds(plan: Experiment, generator_P: Tensor) -> dict[str, _Kind]:
     return {name: classes[name] for name in spread_out([*classes], _ROWS_MAX)}
 
 
-def _by_class(plan: Experiment, whole: _Kind) -> dict[str, _Kind]:
+def _by_class(plan: LoadedPlan, whole: _Kind) -> dict[str, _Kind]:
     """Divides a row into one for each class that its generator has learned."""
     unknown = unknown_classes(plan.model, whole.weights_P)
     return {
@@ -131,7 +131,7 @@ def _by_class(plan: Experiment, whole: _Kind) -> dict[str, _Kind]:
     }
 
 
-def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
+def draw_comparison(plan: LoadedPlan, directory: RunDirectory) -> None:
     """Writes a picture with two rows per site: its real images, and generated ones like them.
 
     The generated images come from the node with the best score. Only the owner can read the file.

@@ -12,8 +12,8 @@ from p2pgan.data.images.cache import remembered
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 from p2pgan.gan.scoring.utility import Labels
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import RunImages, own_images, shared_images
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.reading import has_own, patient_limit
 from p2pgan.plan.splits import stored_splits
 from p2pgan.results.saved import Run
@@ -25,7 +25,7 @@ def one_of_each(patients: Labels, rng: np.random.Generator) -> Labels:
     return rng.permutation(order[np.unique(patients[order], return_index=True)[1]])
 
 
-def held_out_of(plan: Experiment, node: str) -> Labels:
+def held_out_of(plan: LoadedPlan, node: str) -> Labels:
     """Returns the indices of a node's held-out images.
 
     Of test images that all nodes share, it gets as many as have the class shares of its shard.

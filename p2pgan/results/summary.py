@@ -12,18 +12,18 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.run import partition_of
+from p2pgan.config.scorers import TESTS_MIN
 from p2pgan.config.toml import to_tables
-from p2pgan.config.uncertainty import TESTS_MIN
 from p2pgan.data.partition import unheld
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.scoring.quality import Manifold, Quality
 from p2pgan.gan.scoring.scores import activations
 from p2pgan.mixing.averaging import consensus_of
 from p2pgan.pixels import to_float
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.guarantee import in_directory
 from p2pgan.plan.images import site_names
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.record import schema
 from p2pgan.record.comparable import mean_uncertainty, with_standing
 from p2pgan.record.history import RunHistory
@@ -137,7 +137,7 @@ class Outcome:
     """The problems that the log does not show."""
 
 
-def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[str, Any]:
+def summary(directory: RunDirectory, plan: Plan, outcome: Outcome) -> dict[str, Any]:
     """Returns the content of a finished run's `summary.json`.
 
     Some entries need explaining. `outcome` is the record `run_outcome`, which the nodes' last
@@ -149,18 +149,18 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     activity only in lockstep simulations. Only a user's task has `metrics`, which holds its own by
     name. `uncertainty` is that of the mean FID.
     """
-    config = design.config
-    real, everybody = design.score_real(), Ensemble.of(design, directory)
-    samples = real.samples if design.model.objective else config.score.samples
+    config = plan.config
+    real, everybody = plan.score_real(), Ensemble.of(plan, directory)
+    samples = real.samples if plan.model.objective else config.score.samples
     after = outcome.standing.to_dict(samples)
     speed = outcome.node_iterations / outcome.busy_s if outcome.busy_s else 0.0
-    facts = outcome.facts or _facts_of_all(design, directory, outcome)
+    facts = outcome.facts or _facts_of_all(plan, directory, outcome)
     facts.is_interrupted = outcome.interrupted
     facts.problems += outcome.problems
-    ending = conclude(design, directory, facts)
+    ending = conclude(plan, directory, facts)
     unfit = (one for one in ending.problems if one.code in ("diverged", "collapsed"))
     failures = {node: one.code for one in unfit for node in one.nodes}
-    best = best_summary(design, directory)
+    best = best_summary(plan, directory)
     history = outcome.history or (
         RunHistory.of(directory) if directory.event_files() else RunHistory()
     )
@@ -170,12 +170,12 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "run": directory.path.name,
         "algorithm": config.algorithm,
         "dataset": config.dataset,
-        "data_note": design.dataset.note if isinstance(design, Experiment) else "",
+        "data_note": plan.dataset.note if isinstance(plan, LoadedPlan) else "",
         "partition": partition_of(config.dataset, config.partition),
-        "overlay": design.overlay.name,
+        "overlay": plan.overlay.name,
         "model": config.model,
-        "scorer": design.scorer_name,
-        "nodes": len(design.nodes),
+        "scorer": plan.scorer_name,
+        "nodes": len(plan.nodes),
         "iterations": outcome.iterations,
         "rounds": outcome.rounds,
         "exchange_every": config.exchange_every,
@@ -185,23 +185,23 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "outcome": msgspec.to_builtins(ending),
         "warnings": warnings_of(ending.problems),
         "unusable": failures,
-        "unheld": [*_unheld(design)],
-        "unheld_names": [*_unheld(design).values()],
-        "hostile": [node for node in design.nodes if node in design.attackers],
+        "unheld": [*_unheld(plan)],
+        "unheld_names": [*_unheld(plan).values()],
+        "hostile": [node for node in plan.nodes if node in plan.attackers],
         "scores": after["scores"],
         **({"uncertainty": msgspec.structs.asdict(unsure)} if unsure else {}),
         **({"metrics": metrics} if metrics else {}),
         "best": with_standing(best, history.counted(), all_sites=config.score.all_sites),
-        "sites": _sites(design, directory, best, failures),
+        "sites": _sites(plan, directory, best, failures),
         "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
         "together": everybody.scores(unsure.draws if unsure else 1) if everybody else None,
-        "quality": quality_summary(design, outcome.standing.quality, everybody),
-        "privacy": _privacy(design, outcome),
+        "quality": quality_summary(plan, outcome.standing.quality, everybody),
+        "privacy": _privacy(plan, outcome),
         "guarantee": msgspec.to_builtins(in_directory(directory)),
         "recognition": recognition_statistics(outcome.standing.recognition),
         "consensus": after["consensus"],
         "final": _final(outcome.last_step, after, samples),
-        "traffic": _traffic(design, outcome),
+        "traffic": _traffic(plan, outcome),
         "speed": {
             "wall_s": outcome.wall_s,
             "node_iterations_per_s": speed,
@@ -210,7 +210,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     }
 
 
-def _facts_of_all(plan: RunPlan, directory: RunDirectory, totals: Outcome) -> Facts:
+def _facts_of_all(plan: Plan, directory: RunDirectory, totals: Outcome) -> Facts:
     """Returns the facts of nodes that have ended alike, with what their guards have logged."""
     facts = Facts(to_tables(plan.config), plan.honest)
     reason = "interrupted" if totals.interrupted else "finished"
@@ -229,13 +229,13 @@ def _facts_of_all(plan: RunPlan, directory: RunDirectory, totals: Outcome) -> Fa
 
 
 def _sites(
-    plan: RunPlan, directory: RunDirectory, best: Mapping[str, Any] | None, failed: Collection[str]
+    plan: Plan, directory: RunDirectory, best: Mapping[str, Any] | None, failed: Collection[str]
 ) -> list[dict[str, Any]] | None:
     """Returns how well the best node's latest generator covers each site's test images.
 
     Returns `None` if this process lacks some sites' images, or that node is among the `failed`.
     """
-    if not isinstance(plan, Experiment) or not plan.scoring.has_all_sites or best is None:
+    if not isinstance(plan, LoadedPlan) or not plan.scoring.has_all_sites or best is None:
         return None
     path = directory.checkpoint(best["node"])
     if best["node"] in failed or not path.is_file():
@@ -243,9 +243,9 @@ def _sites(
     return site_coverage(plan, load(path, plan.model).generator)
 
 
-def _unheld(plan: RunPlan) -> dict[int, str]:
+def _unheld(plan: Plan) -> dict[int, str]:
     """Returns the names, by label, of the classes of the data that are in no node's shard."""
-    if not isinstance(plan, Experiment):
+    if not isinstance(plan, LoadedPlan):
         return {}
     data, names = plan.dataset, dict(enumerate(plan.own_classes or plan.class_names))
     labels = unheld(plan.shards.values(), data.labels, data.classes)
@@ -260,36 +260,36 @@ class Ensemble:
     An algorithm that communicates should beat the ensemble of nodes that trained in isolation.
     """
 
-    experiment: Experiment
+    plan: LoadedPlan
     saved: Mapping[str, Path]
     """Their networks, by node."""
 
     @classmethod
-    def of(cls, design: RunPlan, directory: RunDirectory) -> "Ensemble | None":
+    def of(cls, plan: Plan, directory: RunDirectory) -> "Ensemble | None":
         """Returns the ensemble of a run's saved generators, or `None` if there are not several.
 
         Simulated attackers and a coordinator's workers are left out.
         """
-        paths = {node: directory.checkpoint(node) for node in design.system.peers(design.honest)}
+        paths = {node: directory.checkpoint(node) for node in plan.system.peers(plan.honest)}
         saved = {node: path for node, path in paths.items() if path.is_file()}
-        has_several = len(saved) > 1 and design.model.objective is None
-        return cls(design, saved) if isinstance(design, Experiment) and has_several else None
+        has_several = len(saved) > 1 and plan.model.objective is None
+        return cls(plan, saved) if isinstance(plan, LoadedPlan) and has_several else None
 
     def scores(self, draws: int) -> dict[str, float]:
         """Scores the ensemble on `score.samples` images."""
-        scores = self.experiment.scoring._pool_scores(self._generators(), draws)
+        scores = self.plan.scoring._pool_scores(self._generators(), draws)
         return {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples}
 
     def quality(self) -> dict[str, Any]:
         """Measures the ensemble's quality on `score.final_samples` images."""
-        return asdict(self.experiment.scoring._pool_quality(self._generators()))
+        return asdict(self.plan.scoring._pool_quality(self._generators()))
 
     def _generators(self) -> dict[str, Tensor]:
-        model = self.experiment.model
+        model = self.plan.model
         return {node: load(path, model).generator for node, path in self.saved.items()}
 
 
-def _privacy(plan: RunPlan, outcome: Outcome) -> dict[str, float] | None:
+def _privacy(plan: Plan, outcome: Outcome) -> dict[str, float] | None:
     if outcome.epsilon is None:
         return None
     privacy = plan.config.privacy
@@ -301,7 +301,7 @@ def _privacy(plan: RunPlan, outcome: Outcome) -> dict[str, float] | None:
     }
 
 
-def _traffic(plan: RunPlan, outcome: Outcome) -> dict[str, Any]:
+def _traffic(plan: Plan, outcome: Outcome) -> dict[str, Any]:
     sent = plan.system.traffic((outcome.messages, outcome.bytes_total), outcome.kinds)
     return traffic(*sent, len(plan.nodes), outcome.kinds)
 
@@ -334,7 +334,7 @@ def consensus_record(
 
 
 def quality_summary(
-    design: RunPlan, measured: Mapping[str, Quality], everybody: Ensemble | None = None
+    plan: Plan, measured: Mapping[str, Quality], everybody: Ensemble | None = None
 ) -> dict[str, Any] | None:
     """Returns statistics of each quality metric over the nodes in `measured`; `None` if empty.
 
@@ -343,9 +343,9 @@ def quality_summary(
     """
     if not measured:
         return None
-    assert isinstance(design, Experiment), "quality of what is no network"
+    assert isinstance(plan, LoadedPlan), "quality of what is no network"
     rows = {node: asdict(quality) for node, quality in measured.items()}
-    metrics = {**quality_statistics(rows), "real": asdict(design.scoring.quality_real())}
+    metrics = {**quality_statistics(rows), "real": asdict(plan.scoring.quality_real())}
     return {**metrics, "together": everybody.quality()} if everybody else metrics
 
 
@@ -371,7 +371,7 @@ _TESTS_MAX: Final = 600
 """Maximum number of test images of all sites. Each site gets its share, and enough to judge it."""
 
 
-def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]:
+def site_coverage(plan: LoadedPlan, generator_P: Tensor) -> list[dict[str, Any]]:
     """Measures how well a generator covers each site's images; returns one row per site.
 
     `coverage` is the fraction of the site's test images that have a generated image at least as

@@ -10,7 +10,7 @@ import msgspec
 from torch import Tensor
 
 from p2pgan.node.saving import save_samples
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
@@ -30,7 +30,7 @@ class Finished:
 
 
 def open_log(
-    plan: RunPlan, directory: RunDirectory, name: str, time_s: Callable[[], float]
+    plan: Plan, directory: RunDirectory, name: str, time_s: Callable[[], float]
 ) -> RecordWriter:
     """Opens the log that all nodes of a simulated run share. `time_s` is the run's clock."""
     records = RecordWriter(
@@ -54,7 +54,7 @@ def with_relative_path(body: schema.Body, directory: RunDirectory) -> schema.Bod
 
 
 def save_node_samples(
-    plan: RunPlan, directory: RunDirectory, node: str, generator_P: Tensor, iterations: int
+    plan: Plan, directory: RunDirectory, node: str, generator_P: Tensor, iterations: int
 ) -> schema.Body | None:
     """Saves sample images beside a node's checkpoint; returns their record, if any were saved."""
     saved = save_samples(plan, node, generator_P, directory.checkpoint(node).parent, iterations)

@@ -16,7 +16,6 @@ from p2pgan.config.toml import read_tables
 from p2pgan.data.datasets import DATASETS, OWN
 from p2pgan.errors import RecordError
 from p2pgan.gan.privacy import epsilon
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.guarantee import (
     LEDGER,
     Guarantee,
@@ -29,6 +28,7 @@ from p2pgan.plan.guarantee import (
     stored,
     unit_of,
 )
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Scores
 from p2pgan.stored.settings import FORMAT, revision_of
@@ -46,7 +46,7 @@ _OPEN_STARTS: Final = "all that this node has learned and sent while differentia
 _OF_THE_SEED: Final = "anyone who knows the seed of a simulation, which has drawn its noise"
 
 
-def continued(asked: Guarantee, folder: Path, plan: Experiment) -> Guarantee | None:
+def continued(asked: Guarantee, folder: Path, plan: LoadedPlan) -> Guarantee | None:
     """Returns what a start can promise, given what an earlier version has released in this run.
 
     The result is `None` if no such version has released anything.

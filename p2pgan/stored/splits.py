@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import read_tables
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.reading import asks_for_limit, has_own, is_public
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.stored.settings import FORMAT, revision_of
@@ -40,7 +40,7 @@ def has_proof(directory: RunDirectory) -> bool:
     return directory.state.is_file()
 
 
-def trains_on_the_same(directory: RunDirectory, plan: Experiment) -> bool:
+def trains_on_the_same(directory: RunDirectory, plan: LoadedPlan) -> bool:
     """Returns whether `plan` is shown to have exactly the training images of the stored run."""
     if resumes_with_any_split(directory, plan):  # the digest may be that of a later start
         return False
@@ -52,7 +52,7 @@ def trains_on_the_same(directory: RunDirectory, plan: Experiment) -> bool:
     return False
 
 
-def resumes_with_any_split(directory: RunDirectory, plan: Experiment) -> bool:
+def resumes_with_any_split(directory: RunDirectory, plan: LoadedPlan) -> bool:
     """Returns whether a simulation goes on although today's reader splits its images differently.
 
     That is so for a private mixture of revision 4 or less. Its state holds the statistics that it

@@ -1,7 +1,12 @@
-"""Logs notes on how a file was interpreted, as warnings of the logger `p2pgan` (on stderr)."""
+"""Tells users of the library what they should know: as notes of the logger, or as warnings."""
 
+import itertools
 import logging
+import sys
+import traceback
+import warnings
 from functools import lru_cache
+from pathlib import Path
 
 from p2pgan.text.escaping import printable
 
@@ -10,3 +15,22 @@ from p2pgan.text.escaping import printable
 def note(text: str, at: str) -> None:
     """Logs a warning about how the file `at` was interpreted. A repeated warning is skipped."""
     logging.getLogger("p2pgan").warning("note: %s - at %s", printable(text), printable(at))
+
+
+_PACKAGE = Path(__file__).parents[1]
+
+
+def warn(line: str) -> None:
+    """Issues a `UserWarning` at the line that called p2pgan, unless `line` is empty."""
+    if line:
+        files = (
+            Path(frame.f_code.co_filename) for frame, _ in traceback.walk_stack(sys._getframe())
+        )
+        ours = [*itertools.takewhile(lambda file: file.is_relative_to(_PACKAGE), files)]
+        warnings.warn(line.removeprefix("warning: "), stacklevel=len(ours) + 1)
+
+
+def only_warnings(line: str) -> None:
+    """Takes the lines about a run that shows no progress, and issues the warnings among them."""
+    if line.startswith("warning: "):
+        warn(printable(line))

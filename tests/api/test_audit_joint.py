@@ -9,8 +9,8 @@ from p2pgan.api.audit import audit
 from p2pgan.api.evaluation import Evaluation
 from p2pgan.api.generators import choose
 from p2pgan.api.planning import Request, plan_run
+from p2pgan.api.simulation import simulated
 from p2pgan.api.sources import Sources
-from p2pgan.api.starting import simulated
 from p2pgan.results import saved
 from p2pgan.results.evaluation import Worth
 

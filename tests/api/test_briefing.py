@@ -67,7 +67,7 @@ def test_the_traffic_of_a_timed_run_is_given_as_a_bound(sites, length, expected)
 )
 def test_the_forecast_counts_the_slower_iterations(sites, monkeypatch, done, iterations, seconds):
     forecast = Forecast(plan_of(sites), 0.1)
-    family = type(forecast.experiment.model.family)
+    family = type(forecast.plan.model.family)
     monkeypatch.setattr(family, "slowdown", lambda self, config: (100, 2.0))
     assert forecast.seconds(iterations, done) == pytest.approx(seconds)
     assert forecast.fitting(seconds, done) == pytest.approx(iterations)

@@ -12,7 +12,7 @@ import torch
 from msgspec import to_builtins
 from PIL import Image
 
-from p2pgan.api.agreed_start import AgreedStart
+from p2pgan.api.arrival import AgreedStart
 from p2pgan.api.edition_at_site import EditionAtSite
 from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.api.node_plan import plan_node

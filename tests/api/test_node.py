@@ -19,7 +19,7 @@ from p2pgan.daemon import background, control
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from tests.api.given import QUICK, labelled, pair, pixels
 from tests.ports import free_addresses
 
@@ -118,7 +118,7 @@ def test_its_death_is_an_error(tmp_path):
 
 
 def test_a_finished_node_is_trained_on_until_its_patience_ends(tmp_path, monkeypatch):
-    monkeypatch.setattr(Experiment, "score", lambda *_: Scores(5.0, 1.0, 20))
+    monkeypatch.setattr(LoadedPlan, "score", lambda *_: Scores(5.0, 1.0, 20))
     with p2pgan.Node(0, out=tmp_path, **ENDLESS | {"iterations": 3}) as node:
         node.wait()
     more = {"iterations": 100, "score": {"every": 1, "patience": 2}}

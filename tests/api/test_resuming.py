@@ -14,7 +14,7 @@ from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import versions
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual.replay import check_same
@@ -104,7 +104,7 @@ def test_a_run_begins_with_given_networks_and_keeps_a_copy(tmp_path, algorithm, 
 @pytest.mark.parametrize("clock", ["lockstep", "virtual"])
 def test_patience_ends_a_run_and_the_best_networks_stay(tmp_path, monkeypatch, clock):
     fids = itertools.chain([9.0, 10.0, 5.0, float("nan")], itertools.repeat(7.0))
-    monkeypatch.setattr(Experiment, "score", lambda *_: Scores(next(fids), 1.0, 20))
+    monkeypatch.setattr(LoadedPlan, "score", lambda *_: Scores(next(fids), 1.0, 20))
     settings = {"algorithm": "md-gan", "clock": clock}
     run, short = tmp_path / "a", tmp_path / "b"
     score = SCORE | {"every": 1, "patience": 2}

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.api import run as runs
-from p2pgan.api.starting import with_warnings
+from p2pgan.api.simulation import with_warnings
 from p2pgan.cli.app import app
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.models import OWN_MODELS

@@ -10,8 +10,8 @@ from safetensors.torch import load_file
 
 import p2pgan
 from p2pgan.api.planning import Request, Start, choose_settings, prepared
+from p2pgan.api.simulation import simulated
 from p2pgan.api.sources import Sources
-from p2pgan.api.starting import simulated
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.exports import PlainGenerator, encode
 from p2pgan.gan.joint.site_table import SiteTable

@@ -8,9 +8,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.daemon import DaemonConfig, MembershipConfig
-from p2pgan.config.exchange import CodecConfig, ExchangeConfig, SwapConfig
+from p2pgan.config.exchange import (
+    CodecConfig,
+    CoordinatorConfig,
+    ExchangeConfig,
+    FederatedConfig,
+    SplitConfig,
+    SwapConfig,
+)
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, keys, merge, read_settings, read_tables, to_toml

@@ -11,7 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.overlay import files as overlay_files
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 
 CONFIG = RunConfig(
@@ -24,11 +24,11 @@ CONFIG = RunConfig(
 )
 
 
-def experiment_of(tmp_path: Path, **changes: Any) -> Experiment:
+def experiment_of(tmp_path: Path, **changes: Any) -> LoadedPlan:
     return prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path)
 
 
-def plan_of(experiment: Experiment, tmp_path: Path, **changes: Any) -> process.Launch:
+def plan_of(experiment: LoadedPlan, tmp_path: Path, **changes: Any) -> process.Launch:
     overlay_file = tmp_path / "overlay.json"
     overlay_files.write(experiment.overlay, overlay_file)
     fields: dict[str, Any] = {

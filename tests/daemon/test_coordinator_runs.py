@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.daemon import DaemonConfig
+from p2pgan.config.exchange import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, ScoreConfig

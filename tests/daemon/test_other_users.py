@@ -12,7 +12,7 @@ from p2pgan.daemon import doctor, joining
 from p2pgan.daemon.startup import key_folder
 from p2pgan.errors import RecordError, TransportError
 from p2pgan.files import made_whole, write_atomic
-from p2pgan.plan.private_folder import keep_private
+from p2pgan.plan.start import keep_private
 from p2pgan.record.rundir import RunDirectory
 from tests.daemon.forked import node_start
 from tests.daemon.plans import pair

@@ -20,8 +20,8 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from p2pgan.config.coordinator import CoordinatorConfig
 from p2pgan.config.daemon import DaemonConfig
+from p2pgan.config.exchange import CoordinatorConfig
 from p2pgan.config.training import PrivacyConfig, ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.daemon.directory import node_lock

@@ -14,7 +14,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.node.saving import previous_of
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.problems import INCOMPLETE, SUCCEEDED
 from p2pgan.record.rundir import RunDirectory
@@ -36,11 +36,11 @@ CONFIG = RunConfig(
 )
 
 
-def experiment_of(tmp_path: Path, **changes: Any) -> Experiment:
+def experiment_of(tmp_path: Path, **changes: Any) -> LoadedPlan:
     return prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path)
 
 
-def stopped_after(plan: process.Launch, experiment: Experiment, scores: int) -> None:
+def stopped_after(plan: process.Launch, experiment: LoadedPlan, scores: int) -> None:
     """Runs it until it has told so many scores; it may have begun its next round by then."""
     told = [0]
 

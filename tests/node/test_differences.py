@@ -10,8 +10,7 @@ from msgspec.structs import replace
 
 from p2pgan.api.sources import Sources
 from p2pgan.compression.formats import words
-from p2pgan.node.differences import Differences
-from p2pgan.node.vectors import of_networks, part
+from p2pgan.node.vectors import Differences, of_networks, part
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do

@@ -10,8 +10,8 @@ import msgspec
 import numpy as np
 import pytest
 
-from p2pgan.config.coordinator import FederatedConfig, SplitConfig
 from p2pgan.config.daemon import MembershipConfig
+from p2pgan.config.exchange import FederatedConfig, SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig
 from p2pgan.node import members as around

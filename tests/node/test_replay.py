@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from p2pgan.config.coordinator import FederatedConfig
+from p2pgan.config.exchange import FederatedConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.config.virtual import VirtualConfig

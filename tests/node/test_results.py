@@ -9,14 +9,14 @@ import msgspec
 import pytest
 import torch
 
-from p2pgan.config.coordinator import SplitConfig
+from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.node.results import Simulated, consensus, epsilon_of, last_step, sum_up
 from p2pgan.node.saving import ledger_beside
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
@@ -38,7 +38,7 @@ from p2pgan.views.summary import summarise
 
 
 @pytest.fixture(scope="module")
-def experiment(tmp_path_factory: pytest.TempPathFactory) -> Experiment:
+def experiment(tmp_path_factory: pytest.TempPathFactory) -> LoadedPlan:
     config = RunConfig(nodes=2, iterations=40, device="cpu", score=ScoreConfig(samples=20))
     return prepare(config, tmp_path_factory.mktemp("data"))
 
@@ -96,7 +96,7 @@ def test_nodes_work_side_by_side(directory: RunDirectory) -> None:
     assert busy_s == pytest.approx([3.5, 3.25])
 
 
-def test_the_summary_is_that_of_the_logs(experiment: Experiment, directory: RunDirectory) -> None:
+def test_the_summary_is_that_of_the_logs(experiment: LoadedPlan, directory: RunDirectory) -> None:
     summary = sum_up(experiment, directory, wall_s=9.0, interrupted=True)
     kinds = summary["traffic"].pop("kinds")
     assert summary["traffic"] == {"messages": 2, "bytes_total": 200, "bytes_per_node": 100.0}
@@ -116,7 +116,7 @@ def test_the_summary_is_that_of_the_logs(experiment: Experiment, directory: RunD
 
 
 def test_a_diverged_node_is_not_left_out_of_the_scores(
-    experiment: Experiment, directory: RunDirectory
+    experiment: LoadedPlan, directory: RunDirectory
 ) -> None:
     """The mean of those that did not diverge would look like success; the simulator says NaN."""
     nan = float("nan")
@@ -145,7 +145,7 @@ def test_the_quality_is_that_of_the_saved_networks(directory: RunDirectory) -> N
 
 
 def test_consensus_is_that_of_the_saved_networks(
-    experiment: Experiment, directory: RunDirectory
+    experiment: LoadedPlan, directory: RunDirectory
 ) -> None:
     sizes = {net: experiment.model.networks[net].size for net in NETS}
     for node, value in (("0", 1.0), ("1", 3.0)):
@@ -157,7 +157,7 @@ def test_consensus_is_that_of_the_saved_networks(
     assert consensus(experiment, directory) == expected
 
 
-def test_what_came_of_the_last_step(experiment: Experiment, tmp_path: Path) -> None:
+def test_what_came_of_the_last_step(experiment: LoadedPlan, tmp_path: Path) -> None:
     """Two of three agree; who never took it counts in what was before only."""
     made = RunDirectory(tmp_path)
     made.run_toml.write_text("")
@@ -181,7 +181,7 @@ def test_what_came_of_the_last_step(experiment: Experiment, tmp_path: Path) -> N
 
 
 def test_of_two_pairs_that_as_many_hold_the_first_nodes_is_told(
-    experiment: Experiment, tmp_path: Path
+    experiment: LoadedPlan, tmp_path: Path
 ) -> None:
     """As in lockstep, whoever wrote first."""
     made = RunDirectory(tmp_path)
@@ -196,7 +196,7 @@ def test_of_two_pairs_that_as_many_hold_the_first_nodes_is_told(
 
 
 def test_a_last_step_that_nobody_ended_is_none(
-    experiment: Experiment, directory: RunDirectory
+    experiment: LoadedPlan, directory: RunDirectory
 ) -> None:
     config = msgspec.structs.replace(experiment.config, final="agree")
     assert last_step(dataclasses.replace(experiment, config=config), directory, 2) is None

@@ -7,8 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
-from p2pgan.config.exchange import ExchangeConfig
+from p2pgan.config.exchange import CoordinatorConfig, ExchangeConfig, FederatedConfig, SplitConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
@@ -30,7 +29,7 @@ from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.overlay import files as overlay_files
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.coordinator.coordinator import CoordinatorMachine
@@ -45,11 +44,11 @@ from tests.sim.lockstep.untrained import small_plan
 WORKERS = tuple("0123")
 
 
-def experiment_of(tmp_path: Path, algorithm: str, **changes: Any) -> Experiment:
+def experiment_of(tmp_path: Path, algorithm: str, **changes: Any) -> LoadedPlan:
     return prepare(RunConfig(algorithm=algorithm, nodes=4, device="cpu", **changes), tmp_path)
 
 
-def part(experiment: Experiment, node: str, resumption: Resumption | None = None) -> NodeParts:
+def part(experiment: LoadedPlan, node: str, resumption: Resumption | None = None) -> NodeParts:
     overlay = experiment.overlay
     if experiment.algorithm.has_coordinator:
         overlay = overlay.with_hub("coordinator")
@@ -57,7 +56,7 @@ def part(experiment: Experiment, node: str, resumption: Resumption | None = None
     return assemble(experiment, overlay, seat_of(node, path, resumption))
 
 
-def settings_of(experiment: Experiment, seat: NodePlace) -> PeerSettings:
+def settings_of(experiment: LoadedPlan, seat: NodePlace) -> PeerSettings:
     return machine_inputs(experiment, experiment.overlay, seat).settings
 
 
@@ -390,5 +389,5 @@ def test_only_a_joint_model_adapts_to_its_links() -> None:
 
 def test_a_node_is_told_the_iterations_of_the_run_that_it_continues(monkeypatch) -> None:
     assert settings_with("").earlier_iterations == 0
-    monkeypatch.setattr(Experiment, "earlier_iterations", 640)
+    monkeypatch.setattr(LoadedPlan, "earlier_iterations", 640)
     assert settings_with("").earlier_iterations == 640

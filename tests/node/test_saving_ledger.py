@@ -14,8 +14,8 @@ from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.node.saving import AHEAD, Ledger, NodePlace, ledger_beside, ledger_of
 from p2pgan.node.work.gossip import CohortWork, own_cohort
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.guarantee import read_ledger
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Scores
@@ -23,7 +23,7 @@ from p2pgan.sim.virtual.run import simulate
 
 
 @pytest.fixture(scope="module")
-def experiment() -> Experiment:
+def experiment() -> LoadedPlan:
     config = RunConfig(nodes=2, iterations=10_000, privacy=PrivacyConfig(noise=1.0), device="cpu")
     return prepare(config, Path())
 
@@ -32,7 +32,7 @@ def steps(path: Path) -> int:
     return sum(part.steps for part in read_ledger(path))
 
 
-def test_steps_are_booked_before_they_are_made(experiment: Experiment, tmp_path: Path) -> None:
+def test_steps_are_booked_before_they_are_made(experiment: LoadedPlan, tmp_path: Path) -> None:
     path = tmp_path / "node" / "privacy.json"
     ledger = Ledger(experiment, "0", path)
     for _ in range(AHEAD + 2):
@@ -41,7 +41,7 @@ def test_steps_are_booked_before_they_are_made(experiment: Experiment, tmp_path:
     assert ledger.epsilon == experiment.epsilon(AHEAD + 2, "0")
 
 
-def test_who_saves_pays_for_what_was_used(experiment: Experiment, tmp_path: Path) -> None:
+def test_who_saves_pays_for_what_was_used(experiment: LoadedPlan, tmp_path: Path) -> None:
     path = tmp_path / "privacy.json"
     ledger = Ledger(experiment, "0", path)
     ledger.spend(30)
@@ -53,7 +53,7 @@ def test_who_saves_pays_for_what_was_used(experiment: Experiment, tmp_path: Path
     assert steps(path) == 40
 
 
-def test_who_was_killed_pays_for_what_may_have_been(experiment: Experiment, tmp_path: Path) -> None:
+def test_who_was_killed_pays_for_what_may_have_been(experiment: LoadedPlan, tmp_path: Path) -> None:
     path = tmp_path / "privacy.json"
     Ledger(experiment, "0", path).spend(30)
     again = Ledger(experiment, "0", path)
@@ -64,7 +64,7 @@ def test_who_was_killed_pays_for_what_may_have_been(experiment: Experiment, tmp_
 
 
 def test_a_ledger_that_cannot_be_read_stops_the_node(
-    experiment: Experiment, tmp_path: Path
+    experiment: LoadedPlan, tmp_path: Path
 ) -> None:
     path = ledger_beside(tmp_path / "checkpoint.safetensors")
     path.write_text("[{")

@@ -12,11 +12,11 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import SamplesConfig
 from p2pgan.errors import ConfigError
 from p2pgan.node.saving import save_samples
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 
 
-def experiment_of(tmp_path: Path, **settings: Any) -> Experiment:
+def experiment_of(tmp_path: Path, **settings: Any) -> LoadedPlan:
     defaults: dict[str, Any] = {"nodes": 3, "iterations": 20, "device": "cpu"}
     return prepare(RunConfig(**defaults | settings), tmp_path)
 

@@ -14,7 +14,7 @@ from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.node.vectors import NORM, NOT_FINITE, VectorEncoder, attacker_of, of_networks, part
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -24,12 +24,12 @@ from tests.node.seats import seat_of
 FORMATS = ["float32", "bfloat16", "int8"]
 
 
-def experiment_of(format_: Any = "int8", **settings: Any) -> Experiment:
+def experiment_of(format_: Any = "int8", **settings: Any) -> LoadedPlan:
     config = RunConfig(nodes=3, device="cpu", codec=CodecConfig(format=format_), **settings)
     return prepare(config, Path("no-data-needed"))
 
 
-def sent(experiment: Experiment, nets: tuple[Net, ...] = NETS, factor: float = 1.0) -> Arrival:
+def sent(experiment: LoadedPlan, nets: tuple[Net, ...] = NETS, factor: float = 1.0) -> Arrival:
     """What every node begins with, times a factor, as another gets it."""
     rows, write = experiment.initial_rows(1), VectorEncoder(experiment)
     data = b"".join(write(net, words(factor * rows[net][0])) for net in nets)
@@ -82,7 +82,7 @@ def test_peers_with_other_formats_refuse_each_other() -> None:
     assert len(known) == 5
 
 
-def attacked(attack: AttackConfig, algorithm: str = "gossip") -> Experiment:
+def attacked(attack: AttackConfig, algorithm: str = "gossip") -> LoadedPlan:
     config = RunConfig(algorithm=algorithm, nodes=4, device="cpu", attack=attack)
     return prepare(config, Path("no-data-needed"))
 
@@ -91,7 +91,7 @@ def order(nets: tuple[Net, ...] = NETS, peer: str = "0") -> do.SendVector:
     return do.SendVector(peer=peer, exchange="x", nets=nets, round=1, clock=1)
 
 
-def numbers(experiment: Experiment, value: float, nets: tuple[Net, ...] = NETS) -> bytes:
+def numbers(experiment: LoadedPlan, value: float, nets: tuple[Net, ...] = NETS) -> bytes:
     return b"".join(np.full(experiment.exchanged_size(n), value, "<f4").tobytes() for n in nets)
 
 

@@ -11,8 +11,7 @@ import torch
 from msgspec.structs import replace
 
 from p2pgan.compression.formats import words
-from p2pgan.config.coordinator import FederatedConfig, SplitConfig
-from p2pgan.config.exchange import ExchangeConfig, GateConfig
+from p2pgan.config.exchange import ExchangeConfig, FederatedConfig, GateConfig, SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, TrainConfig
 from p2pgan.gan.judges import Opinion
@@ -29,7 +28,7 @@ from p2pgan.node.vectors import (
     of_networks,
     of_updates,
 )
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.md_gan import Parties, Payloads
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
@@ -42,7 +41,7 @@ from tests.node.seats import seat_of
 SEAT = seat_of("0", Path())
 
 
-def experiment_of(**changes: Any) -> Experiment:
+def experiment_of(**changes: Any) -> LoadedPlan:
     return prepare(RunConfig(nodes=4, device="cpu", **changes), Path())
 
 
@@ -61,7 +60,7 @@ def scaled(data: bytes, factor: float, begin: int = 0, end: int | None = None) -
     return values.tobytes()
 
 
-def own(experiment: Experiment) -> bytes:
+def own(experiment: LoadedPlan) -> bytes:
     rows = experiment.initial_rows(1)
     return b"".join(words(rows[net][0, : experiment.exchanged_size(net)]) for net in NETS)
 

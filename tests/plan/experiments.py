@@ -12,13 +12,13 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import P2PGanError
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 
 NOWHERE = Path("no-data-needed")
 
 
-def experiment(**settings: Any) -> Experiment:
+def experiment(**settings: Any) -> LoadedPlan:
     defaults: dict[str, Any] = {"nodes": 3, "iterations": 40, "score": ScoreConfig(samples=50)}
     return prepare(RunConfig(**defaults | settings), NOWHERE)
 
@@ -33,7 +33,7 @@ def complaint(kind: type[P2PGanError], **settings: Any) -> str:
 _usual = cache(experiment)
 
 
-def unchecked(**settings: Any) -> Experiment:
+def unchecked(**settings: Any) -> LoadedPlan:
     """Returns the usual experiment with other settings, without preparing or checking it again."""
     config = msgspec.structs.replace(_usual().config, **settings)
     return replace(_usual(), config=config, algorithm=algorithm(config.algorithm))

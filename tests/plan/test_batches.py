@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.config.coordinator import SplitConfig
+from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig, TrainConfig
@@ -16,7 +16,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, over_budget, with_noise
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.validation import check_privacy
 from p2pgan.sim.lockstep.run import simulate
@@ -38,11 +38,11 @@ def config(**settings: Any) -> RunConfig:
 
 
 @pytest.fixture(scope="module")
-def experiment() -> Experiment:
+def experiment() -> LoadedPlan:
     return prepare(config(), Path())
 
 
-def test_a_batch_has_images_of_the_own_shard_where_it_says_so(experiment: Experiment) -> None:
+def test_a_batch_has_images_of_the_own_shard_where_it_says_so(experiment: LoadedPlan) -> None:
     batches = experiment.batches(experiment.nodes)
     assert isinstance(batches, PrivateBatches)
     images = torch.from_numpy(experiment.dataset.images).float() / 127.5 - 1
@@ -59,7 +59,7 @@ def test_a_batch_has_images_of_the_own_shard_where_it_says_so(experiment: Experi
     assert len(set(sizes)) > 3, "batches of one size are no Poisson samples"
 
 
-def test_a_node_draws_the_same_alone_and_among_others(experiment: Experiment) -> None:
+def test_a_node_draws_the_same_alone_and_among_others(experiment: LoadedPlan) -> None:
     """Daemon and simulator; what is beside a smaller batch has no part in it."""
     together, alone = experiment.batches(experiment.nodes), experiment.batches(["1"])
     for ours, own in zip(together([0, 1], 5), alone([0], 5), strict=True):
@@ -69,7 +69,7 @@ def test_a_node_draws_the_same_alone_and_among_others(experiment: Experiment) ->
 
 
 def test_who_knows_the_seed_of_the_run_knows_nothing_of_a_secret_one(
-    experiment: Experiment,
+    experiment: LoadedPlan,
 ) -> None:
     known, hidden = (
         next(iter(one.batches(["0"])([0], 1)))
@@ -158,7 +158,7 @@ def test_a_target_epsilon_becomes_the_noise_for_all_releases_and_the_budget(
     assert PrivacyCost.of(result).spending(20, 4) == Spending(noise=3.0, rate=rate, steps=steps)
 
 
-def test_the_smallest_shard_sets_the_epsilon_of_a_run(experiment: Experiment, monkeypatch) -> None:
+def test_the_smallest_shard_sets_the_epsilon_of_a_run(experiment: LoadedPlan, monkeypatch) -> None:
     monkeypatch.setattr(PrivacyCost, "epsilon", lambda _, shard, iterations: iterations / shard)
     uneven = replace(experiment, shards={**experiment.shards, "1": experiment.shards["1"][:5]})
     assert (uneven.epsilon(40), uneven.epsilon(40, "0")) == (40 / 5, 40 / 20)

@@ -16,8 +16,8 @@ from p2pgan.config.training import PrivacyConfig, ScoreConfig, SiteConfig, Train
 from p2pgan.errors import ConfigError, DataError, P2PGanError
 from p2pgan.overlay.files import write
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import place_of
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare, prepare_all
 from p2pgan.types import NETS
 from tests.sites import CLASSES, write_sites
@@ -35,11 +35,11 @@ def config(**settings: Any) -> RunConfig:
     return RunConfig(**usual | {"score": ScoreConfig(samples=20)} | settings)
 
 
-def simulated(sites: Path, **settings: Any) -> Experiment:
+def simulated(sites: Path, **settings: Any) -> LoadedPlan:
     return prepare(config(dataset=f"sites:{sites}", **settings), NOWHERE)
 
 
-def daemon(sites: Path, node: str, **settings: Any) -> Experiment:
+def daemon(sites: Path, node: str, **settings: Any) -> LoadedPlan:
     return prepare(config(data=str(sites / node), nodes=3, **settings), NOWHERE)
 
 

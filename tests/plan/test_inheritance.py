@@ -83,8 +83,8 @@ def test_what_cannot_change_is_refused_in_those_words(root, setting, what):
 def test_a_next_edition_goes_on_with_the_moving_average(root, monkeypatch, edition, most, total):
     plan, history = continued(root, "run"), SimpleNamespace(continues=True, kept=())
     plan = replace(plan, config=msgspec.structs.replace(plan.config, edition=edition))
-    monkeypatch.setattr("p2pgan.plan.experiment.history_of", lambda _: history)
-    monkeypatch.setattr("p2pgan.plan.experiment.CARRIED_MAX", most)
+    monkeypatch.setattr("p2pgan.plan.loaded.history_of", lambda _: history)
+    monkeypatch.setattr("p2pgan.plan.loaded.CARRIED_MAX", most)
     cohort, trained = plan.cohort(["0"]), slice(plan.model.generator.parameters)
     cohort.train(1)
     first, last = plan.first_vectors["G"][trained], cohort.vectors["G"][0, trained]

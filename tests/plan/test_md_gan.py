@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.config.coordinator import SplitConfig
+from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
@@ -142,7 +142,7 @@ def test_workers_images_and_streams_are_those_of_their_nodes() -> None:
     """An active worker of MD-GAN sees what the same node of gossip would."""
     prepared = parties()
     one = next(prepared.real(["2"])(range(1), 1))
-    together = next(prepared.real(prepared.experiment.nodes)([2], 1))
+    together = next(prepared.real(prepared.plan.nodes)([2], 1))
     assert torch.equal(one.images, together.images)
     looks = prepared.proportions(["2"])
     assert isinstance(looks, LatentSource)
@@ -153,7 +153,7 @@ def test_workers_images_and_streams_are_those_of_their_nodes() -> None:
 def test_places_are_drawn_from_the_coordinators_stream() -> None:
     """Each time from its start, so that whoever asks first changes nothing."""
     prepared = parties(nodes=9, md=SplitConfig(discriminators=3), seed=2)
-    places = [first_places(prepared.experiment.nodes, 3, prepared.draws()) for _ in range(2)]
+    places = [first_places(prepared.plan.nodes, 3, prepared.draws()) for _ in range(2)]
     assert places[0] == places[1]
 
 

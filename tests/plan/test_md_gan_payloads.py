@@ -8,7 +8,7 @@ import pytest
 import torch
 
 from p2pgan.compression.formats import numbers, words
-from p2pgan.config.coordinator import SplitConfig
+from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.judges import Opinion

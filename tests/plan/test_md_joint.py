@@ -11,7 +11,7 @@ from p2pgan.gan.joint.examples import Described
 from p2pgan.gan.joint.md_gan_step import FLOW_POINTS, Answer, Stage
 from p2pgan.gan.joint.site_table import SiteTable
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.node.work.md_joint import coordinator_gate, worker_gate
+from p2pgan.node.work.md_gan import coordinator_gate, worker_gate
 from p2pgan.plan.compatibility import check
 from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.md_joint import JointCoordinator, JointPayloads
@@ -156,7 +156,7 @@ def test_malformed_feedback_changes_nothing(sites):
 @pytest.mark.slow
 def test_a_late_worker_is_credited_only_with_its_own_answers(sites):
     parties, rng = parties_of(sites), np.random.default_rng(0)
-    payloads, row, plan = JointPayloads.of(parties), parties.generator_row(), parties.experiment
+    payloads, row, plan = JointPayloads.of(parties), parties.generator_row(), parties.plan
     coordinator = JointCoordinator(parties, parties.source(row).player)
     for workers in ("0", "0", "01"):
         coordinator.learn({one: payloads.feedback(answer_of(payloads, rng)) for one in workers})
@@ -169,7 +169,7 @@ def test_a_late_worker_is_credited_only_with_its_own_answers(sites):
 @pytest.mark.parametrize("change", ["none", "count", "class", "look"])
 def test_a_worker_with_other_images_begins_a_new_edition(sites, change):
     parties, rng = parties_of(sites), np.random.default_rng(0)
-    payloads, row, plan = JointPayloads.of(parties), parties.generator_row(), parties.experiment
+    payloads, row, plan = JointPayloads.of(parties), parties.generator_row(), parties.plan
     coordinator = JointCoordinator(parties, parties.source(row).player)
     before, after = answer_of(payloads, rng), answer_of(payloads, rng, label=int(change == "class"))
     after.sizes_K1.mul_(2 if change == "count" else 1)
@@ -197,7 +197,7 @@ def test_a_coordinator_resumes_from_a_state_without_the_workers_class_means(site
 def test_the_images_of_a_lost_worker_are_not_forgotten(sites, monkeypatch):
     """The only worker that goes on asks for white images, and its gradients are faint."""
     parties = parties_of(sites, md__images="float32", train__precision="float32")
-    payloads, model = JointPayloads.of(parties), parties.experiment.model
+    payloads, model = JointPayloads.of(parties), parties.plan.model
     latents = torch.from_numpy(np.random.default_rng(1).standard_normal((1, 8, model.latent), "f"))
     latents[..., -2:] = torch.tensor([0.0, 1.0])
     monkeypatch.setattr(md_gan_step, "WARM_UP", 0)

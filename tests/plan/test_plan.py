@@ -8,8 +8,7 @@ from typing import Any
 import networkx as nx
 import pytest
 
-from p2pgan.config.coordinator import FederatedConfig, SplitConfig
-from p2pgan.config.exchange import ExchangeConfig, SwapConfig
+from p2pgan.config.exchange import ExchangeConfig, FederatedConfig, SplitConfig, SwapConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import OverlayError
@@ -17,7 +16,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import classes_of, overlay_of
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.virtual.standin import StandIn, stand_in
@@ -29,7 +28,7 @@ def made_up(**settings: Any) -> StandIn:
     return stand_in(RunConfig(**{"nodes": 4, "device": "cpu", **settings}))
 
 
-def real(name: str, **settings: Any) -> Experiment:
+def real(name: str, **settings: Any) -> LoadedPlan:
     config = RunConfig(algorithm=name, **{"nodes": 4, "device": "cpu", **settings})
     return prepare(config, Path("no-data-needed"))
 
@@ -136,7 +135,7 @@ def test_an_overlay_that_is_not_there_is_named() -> None:
         overlay("gossip", nodes=3, overlay="none.json")
 
 
-def changed(settings: dict[str, Any]) -> Experiment:
+def changed(settings: dict[str, Any]) -> LoadedPlan:
     plan = unchecked()
     config = with_settings(plan.config, settings)
     return replace(plan, config=config, algorithm=algorithm(config.algorithm))

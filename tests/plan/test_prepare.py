@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from p2pgan.config.coordinator import FederatedConfig, SplitConfig
+from p2pgan.config.exchange import FederatedConfig, SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, PrivacyConfig, TrainConfig
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.errors import ConfigError
 from p2pgan.node.roles import check_algorithm
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import device_of, prepare, with_worker
 from tests.sites import write_sites
 
@@ -24,7 +24,7 @@ def config(**settings: Any) -> RunConfig:
     return RunConfig(**{**usual, **settings})
 
 
-def coordinator(say: Callable[[str], None] = lambda line: None, **settings: Any) -> Experiment:
+def coordinator(say: Callable[[str], None] = lambda line: None, **settings: Any) -> LoadedPlan:
     return prepare(config(**settings), Path("nowhere"), say, is_coordinator=True)
 
 

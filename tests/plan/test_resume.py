@@ -7,10 +7,9 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.errors import ConfigError
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.resume import check_budget, extend_daemons, extended, store, stored_config
-from p2pgan.plan.start import begin
+from p2pgan.plan.start import begin, check_budget, extend_daemons, extended, store, stored_config
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.stored.settings import FORMAT
 from tests.plan.experiments import unchecked
@@ -81,7 +80,7 @@ def test_the_budget_must_cover_all_iterations(
     tmp_path, monkeypatch, iterations, budget, is_refused
 ):
     plan = unchecked(iterations=iterations, privacy=PrivacyConfig(noise=1.0, budget=budget))
-    monkeypatch.setattr(Experiment, "epsilon", lambda _, total, node: total / 10)
+    monkeypatch.setattr(LoadedPlan, "epsilon", lambda _, total, node: total / 10)
     directory = stored(tmp_path, iterations=20)
     if is_refused:
         with pytest.raises(ConfigError, match="privacy budget"):
@@ -94,7 +93,7 @@ def test_the_budget_must_cover_all_iterations(
 
 def test_a_node_answers_only_for_its_own_privacy_cost(tmp_path, monkeypatch):
     plan, directory = unchecked(privacy=PrivacyConfig(noise=1.0, budget=2.0)), stored(tmp_path)
-    monkeypatch.setattr(Experiment, "epsilon", lambda _, total, node: {"0": 1, None: 3}[node])
+    monkeypatch.setattr(LoadedPlan, "epsilon", lambda _, total, node: {"0": 1, None: 3}[node])
     check_budget(plan, directory, "0")
     with pytest.raises(ConfigError, match="privacy budget"):
         check_budget(plan, directory, "coordinator")

@@ -16,7 +16,7 @@ from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import Reference, activations, score
 from p2pgan.gan.scoring.sums import Sums, everybody, images_min, noisy, reach
 from p2pgan.pixels import to_float
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.virtual.run import simulate
 from tests.protocol.sharing.sharers import COMPLETE, Sharers
@@ -82,7 +82,7 @@ def config(sites: Path, **settings: Any) -> RunConfig:
     return RunConfig(**usual | settings)
 
 
-def all_in_one_place(experiment: Experiment) -> Reference:
+def all_in_one_place(experiment: LoadedPlan) -> Reference:
     images = torch.from_numpy(to_float(experiment.dataset.test_images))
     return Reference.of(activations(experiment.scoring.scorer, images)[1])
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.api.changed_images import CHANGED, UNKNOWN, split_doubt
+from p2pgan.api.evaluation import CHANGED, UNKNOWN, split_doubt
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import RecordError
 from p2pgan.plan.defaults import with_settings

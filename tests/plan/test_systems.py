@@ -7,8 +7,8 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.daemon import DaemonConfig
+from p2pgan.config.exchange import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.overlay.files import write

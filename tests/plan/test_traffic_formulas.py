@@ -5,8 +5,13 @@ from typing import Any
 
 import pytest
 
-from p2pgan.config.coordinator import FederatedConfig, SplitConfig
-from p2pgan.config.exchange import CodecConfig, ExchangeConfig, SwapConfig
+from p2pgan.config.exchange import (
+    CodecConfig,
+    ExchangeConfig,
+    FederatedConfig,
+    SplitConfig,
+    SwapConfig,
+)
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from
 from p2pgan.config.training import JudgesConfig, ReplayConfig, ScoreConfig, TrainConfig

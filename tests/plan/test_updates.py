@@ -6,8 +6,7 @@ import pytest
 import torch
 
 from p2pgan.api.sources import Sources
-from p2pgan.config.coordinator import FederatedConfig
-from p2pgan.config.exchange import CodecConfig
+from p2pgan.config.exchange import CodecConfig, FederatedConfig
 from p2pgan.errors import ConfigError
 from p2pgan.node.vectors import of_updates
 from p2pgan.plan.prepare import prepare

@@ -7,8 +7,13 @@ import msgspec
 import pytest
 from torch import nn
 
-from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
-from p2pgan.config.exchange import CodecConfig, ExchangeConfig
+from p2pgan.config.exchange import (
+    CodecConfig,
+    CoordinatorConfig,
+    ExchangeConfig,
+    FederatedConfig,
+    SplitConfig,
+)
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, PrivacyConfig, ReplayConfig, TrainConfig
@@ -17,7 +22,7 @@ from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import resolve
 from p2pgan.plan import compatibility
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_code.loading import admit
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.validation import (
@@ -120,7 +125,7 @@ def test_somebody_has_to_be_left(iterations: int, workers: int, least: int) -> N
         assert sum(done % (least - 1) == 0 for done in range(1, iterations)) >= workers
 
 
-def prepared(**settings: Any) -> Experiment:
+def prepared(**settings: Any) -> LoadedPlan:
     return prepare(RunConfig(**{"nodes": 4, "iterations": 40} | settings), Path("no-data-needed"))
 
 

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from p2pgan.config.uncertainty import FEW_TESTS, Uncertainty
+from p2pgan.config.scorers import FEW_TESTS, Uncertainty
 from p2pgan.record.comparable import BY_CHANCE, mean_margin, stand_apart, with_standing
 from p2pgan.record.history import RunHistory
 from p2pgan.record.schema import NodeStarted, NodeStopped, RunStarted, Scores

@@ -14,7 +14,7 @@ import pytest
 import torch
 
 import p2pgan
-from p2pgan.api.changed_images import UNKNOWN, split_doubt
+from p2pgan.api.evaluation import UNKNOWN, split_doubt
 from p2pgan.api.sources import Sources
 from p2pgan.compression.formats import numbers
 from p2pgan.gan.privacy import epsilon
@@ -23,7 +23,7 @@ from p2pgan.plan import guarantee
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.promise import recorded_in
-from p2pgan.plan.resume import stored_config
+from p2pgan.plan.start import stored_config
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.export import privacy_of
 from p2pgan.results.saved import Run

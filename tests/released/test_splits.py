@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.api.changed_images import UNKNOWN, split_doubt
+from p2pgan.api.evaluation import UNKNOWN, split_doubt
 from p2pgan.errors import DataError
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import unheard
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import training_images
@@ -43,7 +43,7 @@ def test_a_run_that_had_no_limit_on_patients_is_read_whole_but_trains_under_it(
     unpack("2bead5ad-layout", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(Run, "saved_nodes", ["0"])
-    monkeypatch.setattr(Experiment, "read_local_states", lambda *_: None)
+    monkeypatch.setattr(LoadedPlan, "read_local_states", lambda *_: None)
     run = Run.open(Path("run"))
     plan = run.prepared(Path(), run.config.score, None)("0")
     assert sum(map(len, plan.shards.values())) == len(plan.dataset.images)

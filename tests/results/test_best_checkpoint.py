@@ -9,7 +9,7 @@ from p2pgan.config.robust import AttackConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.checkpoint import Checkpoint, about_of
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.scoring_step import (
     BEST,
@@ -87,7 +87,7 @@ def test_the_shared_fid_decides_for_all_sites_and_for_a_node_without_test_images
     tmp_path, monkeypatch, all_sites, has_tests, is_shared, deciding
 ):
     run = unchecked(score=ScoreConfig(all_sites=all_sites))
-    monkeypatch.setattr(Experiment, "score", lambda *_: Scores(3.0, 1.0, 50, fid_all=8.0))
+    monkeypatch.setattr(LoadedPlan, "score", lambda *_: Scores(3.0, 1.0, 50, fid_all=8.0))
     shared = SimpleNamespace(nodes=3, real=SimpleNamespace(samples=90)) if is_shared else None
     networks = Checkpoint(vectors=run.first_vectors, run="", node="0", iterations=7)
     record = score_and_keep(run, networks, tmp_path / "last", shared, 2.5, has_tests=has_tests)

@@ -23,7 +23,7 @@ def test_training_goes_on_while_the_disk_hangs(simulated, monkeypatch):
         append(file, lines)
 
     def on_round(simulation: Simulation) -> None:
-        if simulation.round == simulation.experiment.rounds:
+        if simulation.round == simulation.plan.rounds:
             works.set()
 
     monkeypatch.setattr(LogFile, "append", hang)

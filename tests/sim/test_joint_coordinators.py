@@ -13,7 +13,7 @@ from p2pgan.gan.sites.groups import SIZE_UNIT
 from p2pgan.mixing.coordinator import first_places, moved
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
-from p2pgan.node.work.md_joint import JointCriticWork, JointGeneratorWork
+from p2pgan.node.work.md_gan import JointCriticWork, JointGeneratorWork
 from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival

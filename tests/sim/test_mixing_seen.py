@@ -7,8 +7,7 @@ import numpy as np
 import pytest
 from scipy.sparse import csr_array
 
-from p2pgan.config.coordinator import FederatedConfig
-from p2pgan.config.exchange import ExchangeConfig
+from p2pgan.config.exchange import ExchangeConfig, FederatedConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.mixing.averaging import Rows

@@ -21,7 +21,7 @@ from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.mixing.peer_selection import Tours
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.parallel import workers
@@ -59,7 +59,7 @@ def distance(one_P: Tensor, other_P: Tensor) -> float:
 class ByHand:
     """A node's networks and optimisers."""
 
-    def __init__(self, experiment: Experiment) -> None:
+    def __init__(self, experiment: LoadedPlan) -> None:
         start = experiment.initial_rows(1)
         train = experiment.config.train
         self.leaves: dict[Net, list[Tensor]] = {}

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import torch
 
-from p2pgan.config.coordinator import SplitConfig as Split
+from p2pgan.config.exchange import SplitConfig as Split
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.checkpoint import load
@@ -40,7 +40,7 @@ def came(data: bytes, slot: int, number: int = 0) -> Arrival:
 def by_daemons(path: Path, **settings: Any) -> torch.Tensor:
     """The generator at the end, by the work of all daemons without what lies between them."""
     parties = Parties(prepare(RunConfig(**SETTINGS | settings), Path()))
-    workers, draws = parties.experiment.nodes, parties.draws()
+    workers, draws = parties.plan.nodes, parties.draws()
     coordinator = GeneratorWork(parties, seat_of(COORDINATOR, path / "c"))
     critics = {node: CriticWork(parties, seat_of(node, path / node)) for node in workers}
     places = first_places(workers, NODES, draws)
@@ -56,7 +56,7 @@ def by_daemons(path: Path, **settings: Any) -> torch.Tensor:
             for slot, (data, steps) in packed.items():
                 critics[places[slot]].take(came(data, slot, steps))
     path = coordinator.save(SEALED)
-    return load(path, parties.experiment.model).vectors["G"]
+    return load(path, parties.plan.model).vectors["G"]
 
 
 @pytest.mark.parametrize("rule", ["mean", "median", "krum:1"])

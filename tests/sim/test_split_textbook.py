@@ -11,7 +11,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn.functional import binary_cross_entropy_with_logits, logsigmoid
 
-from p2pgan.config.coordinator import SplitConfig as Split
+from p2pgan.config.exchange import SplitConfig as Split
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig as Train
 from p2pgan.gan.checkpoint import Checkpoint, load
@@ -87,7 +87,7 @@ class Textbook:
         config = RunConfig(**defaults | settings)
         self.parties = Parties(prepare(config, Path("no-data-needed")))
         self.config = self.parties.config
-        self.workers = self.parties.experiment.nodes
+        self.workers = self.parties.plan.nodes
         self.n, self.k = self.parties.discriminators, self.parties.batches
         self.draws = self.parties.draws()
         self.places = first_places(self.workers, self.n, self.draws)
@@ -106,7 +106,7 @@ class Textbook:
     def train(self) -> None:
         for done in range(1, self.config.iterations + 1):
             self._iterate()
-            is_round_over = done % self.parties.experiment.exchange_every == 0
+            is_round_over = done % self.parties.plan.exchange_every == 0
             if is_round_over and self.config.md.moves and done < self.config.iterations:
                 self.places = moved(self.places, self.workers, self.draws)
                 if self.config.md.moments == "reset":

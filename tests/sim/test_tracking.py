@@ -9,8 +9,7 @@ import pytest
 import torch
 from torch import Tensor
 
-from p2pgan.config.coordinator import FederatedConfig
-from p2pgan.config.exchange import ExchangeConfig
+from p2pgan.config.exchange import ExchangeConfig, FederatedConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.checkpoint import load

@@ -35,7 +35,7 @@ from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import resolve
 from p2pgan.pixels import to_float
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
@@ -159,7 +159,7 @@ def run_simulator(job: Job, tell: Tell) -> None:
             flush_every=RECORDS_AT_ONCE,
         ) as records:
             Lockstep(
-                experiment=experiment,
+                plan=experiment,
                 rank=RankNodes(Ranks(Alone()), len(experiment.nodes)),
                 directory=directory,
                 records=records,
@@ -168,7 +168,7 @@ def run_simulator(job: Job, tell: Tell) -> None:
             ).run()
 
 
-def prepared(job: Job) -> Experiment:
+def prepared(job: Job) -> LoadedPlan:
     """The experiment of a job, never scored. It has the plain loop's losses and optimizer.
 
     Its exchange is the default one: guarded pairs, or pushes if there are too many nodes for those.
@@ -188,7 +188,7 @@ def prepared(job: Job) -> Experiment:
     return resampled(config) if job.resampled else prepare(config, data_dir())
 
 
-def resampled(config: RunConfig) -> Experiment:
+def resampled(config: RunConfig) -> LoadedPlan:
     """Nodes with one batch of images each, drawn with repetition: more nodes than there are images.
 
     Nodes exchange along the edges of a random regular overlay.
@@ -200,7 +200,7 @@ def resampled(config: RunConfig) -> Experiment:
     is_small = config.nodes <= COMPLETE_MAX
     spec = "complete" if is_small else "random-regular:8"
     overlay = resolve(spec, config.nodes, rng, allow_disconnected=False)
-    return Experiment(
+    return LoadedPlan(
         config=config,
         algorithm=algorithm(config.algorithm),
         overlay=overlay,

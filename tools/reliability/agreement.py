@@ -105,7 +105,7 @@ def play(
         run = VirtualRun(plan, whole, physics, directory, "agreement", replay="")
         run.watchers.append(watch)
         meddle(run)
-        run.plan()
+        run.schedule()
         while not run.world.is_over and run.world.step():
             assert run.world.timeline.now < END_S, "the run does not end"
         assert run.world.is_over, "nodes wait without a timer"

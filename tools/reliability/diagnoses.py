@@ -126,7 +126,7 @@ def play(scene: Scene, folder: Path) -> RunDirectory:
     run = VirtualRun(plan, plan.overlay, physics, directory, "diagnosis", replay="")
     with open_log(plan, directory, run.name, lambda: run.world.timeline.now) as run.records:
         run.records.write(first_record(plan, "virtual"))
-        run.plan()
+        run.schedule()
         while not run.world.is_over and run.world.step():
             assert run.world.timeline.now < END_S, "the run does not end"
     return directory

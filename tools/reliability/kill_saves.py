@@ -28,7 +28,7 @@ from p2pgan.daemon.startup import Launch
 from p2pgan.files import POINTS, Reached, unwatched
 from p2pgan.node.saving import Resumption
 from p2pgan.overlay import files as overlay_files
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
@@ -54,7 +54,7 @@ class LostError(Exception):
     """What a killed daemon should have kept."""
 
 
-def plan_of(folder: Path, iterations: int = 10**8) -> tuple[Launch, Experiment]:
+def plan_of(folder: Path, iterations: int = 10**8) -> tuple[Launch, LoadedPlan]:
     """A node that trains alone and saves after every round."""
     config = RunConfig(
         algorithm="standalone",
@@ -82,7 +82,7 @@ def plan_of(folder: Path, iterations: int = 10**8) -> tuple[Launch, Experiment]:
     return plan, experiment
 
 
-def life(plan: Launch, experiment: Experiment, reached: Reached = unwatched) -> int:
+def life(plan: Launch, experiment: LoadedPlan, reached: Reached = unwatched) -> int:
     """Begins a process that runs the node; its id."""
     pid = os.fork()
     if not pid:
@@ -90,7 +90,7 @@ def life(plan: Launch, experiment: Experiment, reached: Reached = unwatched) -> 
     return pid
 
 
-def _live(plan: Launch, experiment: Experiment, reached: Reached) -> NoReturn:
+def _live(plan: Launch, experiment: LoadedPlan, reached: Reached) -> NoReturn:
     status = 1
     try:
         status = run_node(plan, lambda line: None, experiment, reached)
@@ -132,7 +132,7 @@ def end(pid: int, life_s: float) -> None:
     os.waitpid(pid, 0)
 
 
-def check(folder: Path, experiment: Experiment) -> int:
+def check(folder: Path, experiment: LoadedPlan) -> int:
     """Iterations that the next life goes on from.
 
     Raises:

@@ -36,7 +36,7 @@ from p2pgan.gan.judges import Opinion
 from p2pgan.gan.losses import loss
 from p2pgan.gan.md_gan import Batches
 from p2pgan.pixels import to_float
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 from tools.studies._settings import with_defaults
@@ -75,21 +75,21 @@ def measured(attacker: str, inside: Sequence[Tensor], outside: Sequence[Tensor])
     return Leak(attacker, float(roc_auc_score(truth, guess)), caught)
 
 
-def _on_outsiders(experiment: Experiment, vectors_NP: Tensor) -> Tensor:
+def _on_outsiders(experiment: LoadedPlan, vectors_NP: Tensor) -> Tensor:
     """Returns what the discriminators say of images that no node has."""
     images = torch.from_numpy(to_float(experiment.dataset.test_images[:OUTSIDERS]))
     labels_K = torch.tensor(experiment.dataset.test_labels[:OUTSIDERS])
     return logits(experiment, vectors_NP, images, labels_K)
 
 
-def _on_shard(experiment: Experiment, vectors_NP: Tensor, node: str) -> Tensor:
+def _on_shard(experiment: LoadedPlan, vectors_NP: Tensor, node: str) -> Tensor:
     """Returns what the discriminators say of a node's images."""
     shard = experiment.shards[node]
     labels_K = torch.tensor(experiment.dataset.labels[shard])
     return logits(experiment, vectors_NP, images_of(experiment, shard), labels_K)
 
 
-def by_neighbors(experiment: Experiment) -> list[Leak]:
+def by_neighbors(experiment: LoadedPlan) -> list[Leak]:
     """From the last discriminators that the nodes of a gossip run send."""
     (last,) = deque(rounds_of(experiment), maxlen=1)
     network = experiment.model.discriminator
@@ -111,7 +111,7 @@ def _less_others(scores_NK: Tensor, node: int) -> Tensor:
     return scores_NK[node] - others.mean(0)
 
 
-def by_images(experiment: Experiment) -> list[Leak]:
+def by_images(experiment: LoadedPlan) -> list[Leak]:
     """From the first images that the nodes send, against test images of the same classes."""
     cohort, dataset = experiment.cohort(experiment.nodes, threads=1), experiment.dataset
     for _ in range(max(1, experiment.rounds_alone)):
@@ -155,7 +155,7 @@ class Listening(MdGanLockstep):
         super()._learn(batches, feedback)
 
 
-def in_split_runs(experiment: Experiment) -> list[Leak]:
+def in_split_runs(experiment: LoadedPlan) -> list[Leak]:
     """From discriminators that move, and from feedback, after the last round."""
     with unrecorded(Listening, experiment) as run:
         for _ in range(experiment.rounds):
@@ -173,7 +173,7 @@ def in_split_runs(experiment: Experiment) -> list[Leak]:
     return found
 
 
-def surrogate(experiment: Experiment, heard: Sequence[Heard]) -> Tensor:
+def surrogate(experiment: LoadedPlan, heard: Sequence[Heard]) -> Tensor:
     """A discriminator `(P,)` whose gradients in images are what was heard."""
     network, rng = experiment.model.discriminator, np.random.default_rng(0)
     images, labels, wanted = map(torch.cat, zip(*heard, strict=True))
@@ -194,7 +194,7 @@ def surrogate(experiment: Experiment, heard: Sequence[Heard]) -> Tensor:
     return vector_1P.detach()[0]
 
 
-ATTACKS: dict[str, Callable[[Experiment], list[Leak]]] = {
+ATTACKS: dict[str, Callable[[LoadedPlan], list[Leak]]] = {
     "gossip": by_neighbors,
     "gossip-samples": by_images,
     "md-gan": in_split_runs,

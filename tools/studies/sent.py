@@ -12,7 +12,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.pixels import to_float
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.lockstep.gossip import Exchanged, Lockstep
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -42,7 +42,7 @@ class _Overheard(Lockstep):
 
 
 @contextmanager
-def unrecorded(kind: type[S], experiment: Experiment) -> Iterator[S]:
+def unrecorded(kind: type[S], experiment: LoadedPlan) -> Iterator[S]:
     """Opens a simulation that leaves no files."""
     with tempfile.TemporaryDirectory() as folder:
         nodes = RankNodes(Ranks(Alone()), len(experiment.nodes))
@@ -52,7 +52,7 @@ def unrecorded(kind: type[S], experiment: Experiment) -> Iterator[S]:
             yield run
 
 
-def rounds_of(experiment: Experiment) -> Iterator[Sent]:
+def rounds_of(experiment: LoadedPlan) -> Iterator[Sent]:
     """Plays a run and shows what every node sends, the networks at the start first."""
     with unrecorded(_Overheard, experiment) as run:
         yield run.sent
@@ -61,12 +61,12 @@ def rounds_of(experiment: Experiment) -> Iterator[Sent]:
             yield run.sent
 
 
-def images_of(experiment: Experiment, indices: np.ndarray) -> Tensor:
+def images_of(experiment: LoadedPlan, indices: np.ndarray) -> Tensor:
     """Training images as networks take them, `(K, C, H, W)`."""
     return torch.from_numpy(to_float(experiment.dataset.images[indices]))
 
 
-def logits(experiment: Experiment, vectors_NP: Tensor, images: Tensor, labels_K: Tensor) -> Tensor:
+def logits(experiment: LoadedPlan, vectors_NP: Tensor, images: Tensor, labels_K: Tensor) -> Tensor:
     """Returns what each of these discriminators says of each labeled image, `(N, K)`."""
     network = experiment.model.discriminator
     everywhere = images.expand(len(vectors_NP), *images.shape)

@@ -150,9 +150,9 @@ def _train(path: Path) -> bool:
                     message="this file has changed since the job was submitted", at=code.source
                 )
             admit(code.key, code.source)
-        experiment = prepared(PlannedRun(order.cell, order.config), Path(order.data_dir))
-        sys.stderr.writelines(f"{line}\n" for line in experiment._place.lines())
-        done = train(order.cell, experiment, Path(order.data_dir), Path(order.out), on_step)
+        plan = prepared(PlannedRun(order.cell, order.config), Path(order.data_dir))
+        sys.stderr.writelines(f"{line}\n" for line in plan._place.lines())
+        done = train(order.cell, plan, Path(order.data_dir), Path(order.out), on_step)
     return not done.summary["interrupted"]
 
 

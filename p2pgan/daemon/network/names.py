@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from p2pgan.config.editions import DIALS_OUT
+from p2pgan.config.sites import DIALS_OUT
 from p2pgan.errors import TransportError
 from p2pgan.overlay.addresses import host_of, with_host
 

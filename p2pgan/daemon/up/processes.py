@@ -24,8 +24,8 @@ from p2pgan.daemon.up.children import ChildPlan, grace_s, guard
 from p2pgan.daemon.up.forks import warm_up
 from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.node.roles import whole_overlay
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import place_of
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_code.loading import sources_of
 from p2pgan.plan.placement import Placement, spread
 from p2pgan.record.history import RunHistory
@@ -184,7 +184,7 @@ class NodeProcesses:
         resume: whether the nodes continue from their existing logs and checkpoints.
     """
 
-    plan: Experiment
+    plan: LoadedPlan
     directory: RunDirectory
     run: str
     data_dir: Path

@@ -26,11 +26,10 @@ from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.plan.defaults import on_one_machine, with_settings
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.placement import spread_lines
 from p2pgan.plan.prepare import prepare, prepare_all
-from p2pgan.plan.resume import extend_daemons
-from p2pgan.plan.start import begin
+from p2pgan.plan.start import begin, extend_daemons
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.system.signals import stopped_by_signals
 from p2pgan.views.site_names import site_names
@@ -138,7 +137,7 @@ class UpOutcome:
 
 
 def up(
-    config: RunConfig | Experiment,
+    config: RunConfig | LoadedPlan,
     data_dir: Path,
     out: Path | None,
     *,
@@ -199,7 +198,7 @@ def up(
 
 @contextmanager
 def gathered(
-    config: RunConfig | Experiment, data_dir: Path, out: Path | None, options: UpOptions
+    config: RunConfig | LoadedPlan, data_dir: Path, out: Path | None, options: UpOptions
 ) -> Iterator[NodeProcesses]:
     """Prepares a local run's directory, ports and keys, and yields the manager of its processes.
 
@@ -238,13 +237,13 @@ def gathered(
 
 
 def _begun(
-    config: RunConfig | Experiment, data_dir: Path, out: Path | None, held: list[socket.socket]
-) -> tuple[Experiment, RunDirectory]:
+    config: RunConfig | LoadedPlan, data_dir: Path, out: Path | None, held: list[socket.socket]
+) -> tuple[LoadedPlan, RunDirectory]:
     """Prepares a new run, reserves a local port for each node, and creates the run directory.
 
     The sockets that reserve the ports are appended to `held`; the caller must close them.
     """
-    if isinstance(config, Experiment):
+    if isinstance(config, LoadedPlan):
         plan = config
     else:
         plan = prepare_all(with_settings(config, on_one_machine(config)), data_dir)

@@ -16,7 +16,7 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.config.image_form import Plan, Window
+from p2pgan.config.image_form import ReadingPlan, Window
 from p2pgan.data.images import levels as _levels
 from p2pgan.data.images.archive import refuse_pointer_file
 from p2pgan.data.images.levels import WHITES
@@ -212,7 +212,7 @@ def scaled_part(
         if rules.window == "auto" and not is_usual:
             hint = "name the values of black and white, as in `--set site.window=-3..3`"
             raise error.changed(hint=hint) from None
-        rules = rules._replace(plan=Plan(windows))
+        rules = rules._replace(plan=ReadingPlan(windows))
         return replace(part, images=scaled_by_plan(rules, part)[0])
 
 

@@ -17,7 +17,7 @@ from p2pgan.config.image_form import (
     PLANES,
     RATIO_MAX,
     SQUARE,
-    Plan,
+    ReadingPlan,
     Window,
     ratio_of,
     sample_size,
@@ -64,11 +64,11 @@ class Reading:
     found: Findings
     rules: Rules
     """The run's rules, with `plan` in them."""
-    plan: Plan
+    plan: ReadingPlan
     """What the images are read by."""
-    given: Plan | None
+    given: ReadingPlan | None
     """The plan that the settings hold, from an earlier start or from another site."""
-    derived: Plan
+    derived: ReadingPlan
     """The plan that these images alone would get."""
 
 
@@ -86,15 +86,15 @@ def planned(
             source = images_at(rules, place) if isinstance(place, Path) else Arrays(place)
             found += findings_of(rules, source, store, counts_color=shape[0] == 1)
     at = ", ".join(str(place) for place in places[:3] if isinstance(place, Path)) or "data"
-    derived, given = _derived(rules, found, at), rules.plan or Plan({})
-    plan = Plan({**derived.windows, **given.windows}, given.plane or derived.plane)
+    derived, given = _derived(rules, found, at), rules.plan or ReadingPlan({})
+    plan = ReadingPlan({**derived.windows, **given.windows}, given.plane or derived.plane)
     return Reading(found, rules._replace(plan=plan), plan, rules.plan, derived)
 
 
-def _derived(rules: Rules, found: Findings, at: str) -> Plan:
+def _derived(rules: Rules, found: Findings, at: str) -> ReadingPlan:
     if rules.is_private:
-        return Plan({})
-    windows, plane, given = {}, "", rules.plan or Plan({})
+        return ReadingPlan({})
+    windows, plane, given = {}, "", rules.plan or ReadingPlan({})
     if rules.window == "auto":
         windows = _levels.agreed(found.levels)
         if windows.keys() - given.windows.keys():
@@ -113,7 +113,7 @@ def _derived(rules: Rules, found: Findings, at: str) -> Plan:
             )
     elif rules.axis == "auto" and found.slice_planes:
         plane = max(reversed(PLANES), key=found.slice_planes.__getitem__)
-    return Plan(windows, plane)
+    return ReadingPlan(windows, plane)
 
 
 def why_no_classes(sites: Mapping[str, Counter[str]]) -> str:
@@ -319,7 +319,7 @@ def _is_outside(levels: _levels.Levels, window: Window) -> bool:
     return levels.low >= window.white or levels.high <= window.black
 
 
-def _differences(reading: Reading, given: Plan) -> list[str]:
+def _differences(reading: Reading, given: ReadingPlan) -> list[str]:
     """Returns the ways in which these images alone would get another plan than the run has."""
     lines = []
     for kind, window in reading.derived.windows.items():

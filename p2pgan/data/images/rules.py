@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, TypeVar
 
 import numpy as np
 
-from p2pgan.config.image_form import Plan
+from p2pgan.config.image_form import ReadingPlan
 from p2pgan.config.mask_labels import Meaning
 from p2pgan.data.types import ImagesU8, Say, silent
 from p2pgan.errors import DataError
@@ -48,7 +48,7 @@ class Rules(NamedTuple):
     axis: str = "auto"
     channels: tuple[int, ...] = ()
     split: str = "auto"
-    plan: Plan | None = None
+    plan: ReadingPlan | None = None
     """The choices that all images share; `None` until they are derived."""
     is_private: bool = False
     """Whether nothing about how one image is read may depend on another image."""

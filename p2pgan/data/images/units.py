@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 from PIL import Image
 
-from p2pgan.config.image_form import Plan, Units, units_of, window_of
+from p2pgan.config.image_form import ReadingPlan, Units, units_of, window_of
 from p2pgan.data.images import levels as _levels
 from p2pgan.data.images import tiff
 from p2pgan.data.images.levels import Levels, Values
@@ -55,7 +55,7 @@ def _measured(rules: Rules, files: Sequence[Sequence[Levels]], total: int) -> Un
     """Returns the stored values that nearly all files have for black and white."""
     windows = {} if rules.is_private else _levels.agreed(files)
     windows |= rules.plan.windows if rules.plan else {}
-    rules = rules._replace(plan=Plan(windows))
+    rules = rules._replace(plan=ReadingPlan(windows))
     of_files = [{_units_of_image(rules, one) for one in file} for file in files]
     votes = Counter(own.pop() for own in of_files if len(own) == 1)
     for units, count in votes.most_common(1):

@@ -12,9 +12,9 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.config.editions import edition_number
 from p2pgan.config.model_kind import ModelKind
 from p2pgan.config.run import RunConfig
+from p2pgan.config.sites import edition_number
 from p2pgan.gan.cohort import Cohort, adam_of
 from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.joint import critic

@@ -17,7 +17,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.config.uncertainty import PATIENTS_MIN, TESTS_MIN, Uncertainty
+from p2pgan.config.scorers import PATIENTS_MIN, TESTS_MIN, Uncertainty
 from p2pgan.gan.scoring.scores import Reference, Scores, mode_score
 
 _BLOCKS: Final = 10

@@ -14,7 +14,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.config.uncertainty import Uncertainty
+from p2pgan.config.scorers import Uncertainty
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.seeds import NoiseSource

@@ -31,14 +31,14 @@ from p2pgan.node.vectors import VectorEncoder, of_updates, part
 from p2pgan.node.wire import NodeKeys
 from p2pgan.node.work.gossip import CohortWork, own_cohort, without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import trained_values
 from p2pgan.plan.updates import Update, UpdateWriter, applied, parameter_servers, push, read_update
 from p2pgan.protocol.frames import Arrival
 from p2pgan.types import COORDINATOR, NETS, Net
 
 
-def _told_images(plan: Experiment, node: str) -> int:
+def _told_images(plan: LoadedPlan, node: str) -> int:
     """Returns the number of images that a worker reports, which is 1 if the mean needs none.
 
     It is exact only for a shard of a data set that all nodes have.
@@ -52,7 +52,7 @@ def _told_images(plan: Experiment, node: str) -> int:
 class UpdateWork(CohortWork):
     """An FL-GAN worker's computations: training the global model and encoding the update."""
 
-    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+    def __init__(self, plan: LoadedPlan, place: NodePlace) -> None:
         super().__init__(plan, place, own_cohort(plan, place.node))
         self._shard = _told_images(plan, place.node)
         self._sends_deltas = plan.config.fl.send == "deltas"
@@ -109,7 +109,7 @@ class UpdateWork(CohortWork):
 class ModelWork(CoordinatorWork):
     """The FL-GAN coordinator, which holds the model and averages the updates into it."""
 
-    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+    def __init__(self, plan: LoadedPlan, place: NodePlace) -> None:
         super().__init__(plan, place)
         rows = plan.initial_rows(1)
         views = RowViews.of(plan.model, plan.config.train, rows)
@@ -266,7 +266,7 @@ class ModelWork(CoordinatorWork):
 class AsyncModelWork(ModelWork):
     """The coordinator for the asynchronous algorithms `asgd` and `adacomp`."""
 
-    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+    def __init__(self, plan: LoadedPlan, place: NodePlace) -> None:
         super().__init__(plan, place)
         self._parameters = parameter_servers(plan, {net: self._vector(net) for net in NETS})
         if place.resumption is not None:
@@ -310,7 +310,7 @@ class MaskingGroup:
     Workers and coordinator use these numbers, called places, in their messages.
     """
 
-    def __init__(self, plan: Experiment, run: str) -> None:
+    def __init__(self, plan: LoadedPlan, run: str) -> None:
         self._plan, self._run = plan, run
         self.places = {node: place for place, node in enumerate(plan.nodes, 1)}
         self.limit = plan.config.fl.secure_limit
@@ -369,7 +369,7 @@ class MaskingGroup:
 class MaskedUpdateWork(UpdateWork):
     """An FL-GAN worker under secure aggregation, which masks its update so that it stays hidden."""
 
-    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+    def __init__(self, plan: LoadedPlan, place: NodePlace) -> None:
         super().__init__(plan, place)
         self._circle = MaskingGroup(plan, place.run)
         self._terms = self._circle.terms(0, b"")
@@ -427,7 +427,7 @@ class MaskedUpdateWork(UpdateWork):
 class MaskedModelWork(ModelWork):
     """A coordinator that learns only the mean of the updates, never a single one."""
 
-    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+    def __init__(self, plan: LoadedPlan, place: NodePlace) -> None:
         super().__init__(plan, place)
         self._circle = MaskingGroup(plan, place.run)
         self._unmasker = Unmasker(self._circle.terms(0, b""))

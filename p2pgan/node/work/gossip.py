@@ -28,14 +28,14 @@ from p2pgan.mixing.guard import Networks, admitted
 from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import NodePlace, WorkState, ledger_of
 from p2pgan.node.vectors import part
-from p2pgan.node.work.own_mixer import OwnMixer
 from p2pgan.node.work.scoring import ScoredWork
 from p2pgan.plan import own_step
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.fingerprint import fingerprint_of
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import (
     Details,
     MergeNotes,
+    OwnMixer,
     Round,
     RowKeeper,
     guards_of,
@@ -44,7 +44,7 @@ from p2pgan.plan.merging import (
     push_verdict,
     trained_values,
 )
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.promise import shared_sums
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -76,7 +76,7 @@ class CohortWork(ScoredWork):
     training thread may use this object.
     """
 
-    def __init__(self, plan: RunPlan, place: NodePlace, row: Row) -> None:
+    def __init__(self, plan: Plan, place: NodePlace, row: Row) -> None:
         super().__init__(plan, place)
         self._node = place.node
         self.row = row
@@ -412,7 +412,7 @@ class CohortWork(ScoredWork):
             guard.merged()
 
     def describe(self) -> bytes:
-        if not isinstance(self._plan, Experiment):  # a stand-in has no images to protect
+        if not isinstance(self._plan, LoadedPlan):  # a stand-in has no images to protect
             return self._plan.sums(self._node)
         return shared_sums(self._plan, self._node, self._place.checkpoint.parent)
 
@@ -596,7 +596,7 @@ class CohortWork(ScoredWork):
         return to_device(vector_E, own_E.device).to(own_E.dtype)
 
 
-def own_cohort(plan: Experiment, node: str) -> Row:
+def own_cohort(plan: LoadedPlan, node: str) -> Row:
     """Builds the networks and optimizers of a node that trains by itself, as a batch of one.
 
     Call it in the thread that will train them, since it sets PyTorch's thread count there.
@@ -640,14 +640,14 @@ def parts_of(order: do.Mix) -> list[MixedArrival]:
 
 
 def recognition_of(
-    plan: RunPlan, vectors: Mapping[Net, torch.Tensor], node: str, iterations: int
+    plan: Plan, vectors: Mapping[Net, torch.Tensor], node: str, iterations: int
 ) -> Recognition | None:
     """Returns a record of how a node's discriminator does on each class.
 
     Returns:
         The record, or `None` if `score.discriminators` is off or the networks are placeholders.
     """
-    if not plan.config.score.discriminators or not isinstance(plan, Experiment):
+    if not plan.config.score.discriminators or not isinstance(plan, LoadedPlan):
         return None
     classes = plan.scoring.recognition(vectors["G"], vectors["D"], node)
     return Recognition(

@@ -4,13 +4,17 @@ Source: thesis, section 5.2. Steps, draws and rules are shared with the simulato
 `run.md_gan`, `mixing.md_gan`.
 """
 
+import math
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
+import numpy as np
 import torch
+from torch import Tensor
 
 from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import RemoteProtocolError
@@ -18,8 +22,10 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.md_gan import Batches, criticise
+from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.tasks import mean_losses
 from p2pgan.gan.training_step import Batch, Critics
+from p2pgan.mixing.guard import Segment
 from p2pgan.node.jobs import Criticised, NodeScores, NodeWork
 from p2pgan.node.saving import (
     NodePlace,
@@ -29,12 +35,15 @@ from p2pgan.node.saving import (
     previous_of,
     set_positions,
 )
+from p2pgan.node.vectors import inspection, of_discriminators
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.plan.md_gan import Parties, Payloads
+from p2pgan.plan.md_joint import JointCoordinator, JointPayloads, joint_workers, judge_of
 from p2pgan.plan.promise import shared_sums
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.settings import Inspection
 from p2pgan.types import COORDINATOR, Net
 
 AHEAD = 50
@@ -46,13 +55,13 @@ class GeneratorWork(CoordinatorWork):
 
     def __init__(self, parties: Parties, place: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
-        super().__init__(parties.experiment, place)
+        super().__init__(parties.plan, place)
         self._parties = parties
         resumption = place.resumption
         self._payloads = Payloads.of(parties)
-        self._device = parties.experiment.device
+        self._device = parties.plan.device
         self._asynchronous = parties.config.md.asynchronous
-        size = parties.experiment.model.generator.size
+        size = parties.plan.model.generator.size
         first = parties.generator_row()
         # The moments are stored right after the network, so that they can be saved with it.
         self._row_1E = torch.cat(
@@ -134,7 +143,7 @@ class GeneratorWork(CoordinatorWork):
     def save(self, state: bytes) -> Path:
         """Saves the generator, its moving average, Adam's moments and the random streams."""
         config, player = self._parties.config, self._source.player
-        size = self._parties.experiment.model.generator.size
+        size = self._parties.plan.model.generator.size
         row_E = self._row_1E[0]
         kept = WorkState(
             sealed=state,
@@ -150,10 +159,10 @@ class GeneratorWork(CoordinatorWork):
             kept=self._kept(),
             state=kept.encode(),
         )
-        return self._place.save(checkpoint, self._parties.experiment.model)
+        return self._place.save(checkpoint, self._parties.plan.model)
 
     def _kept(self) -> dict[str, torch.Tensor]:
-        size = self._parties.experiment.model.generator.size
+        size = self._parties.plan.model.generator.size
         return {"G.moments": self._row_1E[0, size : 3 * size]}
 
     @property
@@ -169,7 +178,7 @@ class GeneratorWork(CoordinatorWork):
     @property
     def _scored(self) -> torch.Tensor:
         """The flat generator weights for scores and samples: the moving average, if enabled."""
-        size = self._parties.experiment.model.generator.size
+        size = self._parties.plan.model.generator.size
         return self._row_1E[0, -size:] if self._parties.config.train.ema else self._row_1E[0, :size]
 
 
@@ -180,7 +189,7 @@ class CriticWork(NodeWork):
         torch.set_num_threads(parties.config.daemon.threads)
         self._parties, self._place, self._node = parties, place, place.node
         self._payloads = Payloads.of(parties)
-        self._device = parties.experiment.device
+        self._device = parties.plan.device
         self._travels = parties.config.md.moments == "travel"
         self._real = self._draw_real()
         looks, batch = parties.proportions([place.node]), parties.batch_shape[0]
@@ -189,11 +198,11 @@ class CriticWork(NodeWork):
         self._slot = 0
         self._row_1E = torch.empty(1, 0)
         self._critics: Critics | None = None
-        self._liar = parties.experiment.liar(place.node)
-        self._ledger = ledger_of(parties.experiment, place.node, place.checkpoint)
+        self._liar = parties.plan.liar(place.node)
+        self._ledger = ledger_of(parties.plan, place.node, place.checkpoint)
 
     def describe(self) -> bytes:
-        return shared_sums(self._parties.experiment, self._node, self._place.checkpoint.parent)
+        return shared_sums(self._parties.plan, self._node, self._place.checkpoint.parent)
 
     def make(self, slot: int) -> None:
         self._hold(slot, self._parties.discriminator_row(slot), 0)
@@ -294,3 +303,84 @@ def _computing(parties: Parties) -> Iterator[None]:
 def _saved_row(saved: Checkpoint) -> torch.Tensor:
     ema = [saved.ema] if saved.ema is not None else []
     return torch.cat([saved.vectors["G"], saved.kept["G.moments"], *ema])
+
+
+GRADIENT_NORM: Final = 10.0
+"""The usual norm of a worker's gradient. Those of the warm-up are far smaller than later ones, so
+it cannot be learned from the first."""
+
+_STATE: Final = "G.descent"
+_CPU: Final = torch.device("cpu")
+
+
+class JointGeneratorWork(GeneratorWork):
+    """The coordinator, which makes each worker the batch that it has requested."""
+
+    def __init__(self, parties: Parties, place: NodePlace) -> None:
+        super().__init__(parties, place)
+        self._coordinator = JointCoordinator(parties, self._source.player)
+        self._workers: dict[int, str] = {}
+        """The worker that the last batch for each discriminator was made for."""
+        if place.resumption is not None:
+            state = place.resumption.checkpoint.kept[_STATE].numpy().tobytes()
+            restored(self._coordinator, unpacked(state, self._device))
+
+    def generate_for(self, slots: Sequence[int], workers: Sequence[str]) -> tuple[bytes, ...]:
+        self._workers.update(zip(slots, workers, strict=True))
+        with products_in(self._parties.config.engine.precision):
+            return tuple(map(self._coordinator.generate, workers))
+
+    def learn(self, feedback: Sequence[do.Feedback]) -> Sequence[int]:
+        with products_in(self._parties.config.engine.precision):
+            refused = self._coordinator.learn({self._workers[f.slot]: f.data for f in feedback})
+        return [one.slot for one in feedback if self._workers[one.slot] in refused]
+
+    def _kept(self) -> dict[str, Tensor]:
+        state = torch.frombuffer(bytearray(packed(self._coordinator)), dtype=torch.uint8)
+        return super()._kept() | {_STATE: state}
+
+
+class JointCriticWork(CriticWork):
+    """A worker, which judges its batch with whichever heads it holds."""
+
+    def __init__(self, parties: Parties, place: NodePlace) -> None:
+        super().__init__(parties, place)
+        self._worker = joint_workers(parties, [place.node])[place.node]
+
+    def criticise(self, arrival: Arrival) -> Criticised:
+        begun_s = time.monotonic()
+        with products_in(self._parties.config.engine.precision):
+            feedback, loss_d, loss_g = self._worker.criticise(self._judge, arrival.data, self._liar)
+        self._iterations += 1
+        return Criticised(feedback, loss_g, loss_d, time.monotonic() - begun_s)
+
+    def _hold(self, slot: int, row_1E: Tensor, steps: int) -> None:
+        super()._hold(slot, row_1E, steps)
+        assert self._critics is not None
+        self._judge = judge_of(self._critics.player)
+
+
+def coordinator_gate(parties: Parties) -> Inspection:
+    """Builds the check that refuses malformed feedback, and unusually large gradients."""
+    payloads = JointPayloads.of(parties)
+    gradient = Segment(payloads.images.values, GRADIENT_NORM, varies=True)
+    inspect = _gate(parties, gradient, lambda data: payloads.read_feedback(data, _CPU).gradient)
+    return lambda arrival, round: inspect(arrival, arrival.round)
+
+
+def worker_gate(parties: Parties) -> Inspection:
+    """Builds the check that refuses malformed batches, and too large images or discriminators."""
+    payloads, of_moves = JointPayloads.of(parties), of_discriminators(parties)
+    images = Segment(payloads.images.values, math.sqrt(payloads.images.values))
+    of_batches = _gate(parties, images, lambda data: payloads.read_batch(data, _CPU)[1].images)
+    return lambda one, round: (of_moves if one.purpose == "move" else of_batches)(one, round)
+
+
+def _gate(parties: Parties, segment: Segment, decode: Callable[[bytes], Tensor]) -> Inspection:
+    def read(arrival: Arrival) -> np.ndarray:
+        try:
+            return decode(arrival.data).flatten().numpy()
+        except RemoteProtocolError as error:
+            raise ValueError(error.message) from None
+
+    return inspection(parties.config.gate.norm, lambda arrival: [("images", [segment])], read)

@@ -8,8 +8,8 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.node.jobs import NodeScores, NodeWork
 from p2pgan.node.saving import NodePlace
-from p2pgan.plan.experiment import Experiment
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.protocol import instructions as do
 from p2pgan.record.schema import Evaluated
 from p2pgan.results.gaps import sites_compared
@@ -20,7 +20,7 @@ from p2pgan.types import Net
 class ScoredWork(NodeWork):
     """Base class for the work of a node that owns a generator and scores it."""
 
-    def __init__(self, plan: RunPlan, place: NodePlace) -> None:
+    def __init__(self, plan: Plan, place: NodePlace) -> None:
         self._plan, self._place = plan, place
         self._reference: SharedReference | None = None
         """Statistics of all nodes' test images, once they are known."""
@@ -67,7 +67,7 @@ class CoordinatorWork(ScoredWork):
     A coordinator has no training images, so the privacy cost that it reports is its workers'.
     """
 
-    _plan: Experiment
+    _plan: LoadedPlan
 
     def _score_model(self, vectors: Mapping[Net, Tensor], iterations: int) -> NodeScores:
         plan, place = self._plan, self._place

@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 from msgspec import UNSET, UnsetType, json
 from msgspec.structs import replace
 
-from p2pgan.config.editions import edition_number
+from p2pgan.config.sites import edition_number
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links.handover import Connection, is_from_member

@@ -28,7 +28,7 @@ from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Incoming, Rows, arrival_we
 from p2pgan.mixing.own_calls import Came, OwnState
 from p2pgan.mixing.peer_selection import Arrivals, in_turns
 from p2pgan.node.work.gossip import without_negative_moments
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import Details, MergeNotes, mixer_of
 from p2pgan.record import schema
 from p2pgan.seeds import EVERYONE, stream
@@ -41,13 +41,13 @@ class Attackers:
 
     STATE: ClassVar = {"rngs": "_rngs"}
 
-    def __init__(self, experiment: Experiment) -> None:
-        nodes, seed = experiment.nodes, experiment.config.seed
-        self._attack = experiment.config.attack
+    def __init__(self, plan: LoadedPlan) -> None:
+        nodes, seed = plan.nodes, plan.config.seed
+        self._attack = plan.config.attack
         self._rngs = {
             index: stream(seed, node, "attack")
             for index, node in enumerate(nodes)
-            if node in experiment.attackers
+            if node in plan.attackers
         }
         self._honest = [index for index in range(len(nodes)) if index not in self._rngs]
 
@@ -109,13 +109,13 @@ class OwnStates:
 
     STATE: ClassVar = {"of_draws": "_of_draws"}
 
-    def __init__(self, experiment: Experiment) -> None:
+    def __init__(self, plan: LoadedPlan) -> None:
         self.of_mixers: dict[tuple[Net, int], dict[str, Any]] = {}
         """The memories by network and node. `NodewiseExchange` saves them."""
         self._of_draws: dict[tuple[Net, int], dict[str, Any]] = {}
         """The memories of an algorithm that has no mixer."""
-        self._memories = self.of_mixers if experiment.algorithm.has_own_mixer else self._of_draws
-        self.losses_N2 = np.full((len(experiment.nodes), len(NETS)), np.nan)
+        self._memories = self.of_mixers if plan.algorithm.has_own_mixer else self._of_draws
+        self.losses_N2 = np.full((len(plan.nodes), len(NETS)), np.nan)
 
     def of(self, node: int) -> OwnState:
         memories = {net: self._memories.setdefault((net, node), {}) for net in NETS}
@@ -137,28 +137,28 @@ class NodewiseExchange:
     }
 
     def __init__(
-        self, experiment: Experiment, exchanged: Mapping[Net, Tensor], own_states: OwnStates
+        self, plan: LoadedPlan, exchanged: Mapping[Net, Tensor], own_states: OwnStates
     ) -> None:
         """Takes the untrained weights in `exchanged`: a matrix per network, with a row per node.
 
         `mix` later changes these matrices in place.
         """
-        self._networks, self._exchanged = experiment.model.networks, exchanged
-        self._attackers = Attackers(experiment)
-        self._senders = {net: experiment.sender(net) for net in NETS}
-        self._experiment = experiment
+        self._networks, self._exchanged = plan.model.networks, exchanged
+        self._attackers = Attackers(plan)
+        self._senders = {net: plan.sender(net) for net in NETS}
+        self._plan = plan
         self._mixers = {
             net: [
-                mixer_of(experiment, net, own_E, partial(self._merit, net, node))
+                mixer_of(plan, net, own_E, partial(self._merit, net, node))
                 for node, own_E in enumerate(vectors_NE)
             ]
             for net, vectors_NE in exchanged.items()
         }
         self._own_states, self._memories = own_states, own_states.of_mixers
         self._copies: dict[tuple[Sequence[Net], int], Copies] | None = None
-        if experiment.sparse:
-            groups, nodes = experiment.algorithm.groups, range(len(experiment.nodes))
-            self._copies = {(nets, i): experiment.copies(nets) for nets in groups for i in nodes}
+        if plan.sparse:
+            groups, nodes = plan.algorithm.groups, range(len(plan.nodes))
+            self._copies = {(nets, i): plan.copies(nets) for nets in groups for i in nodes}
         self.sizes: dict[Sequence[Net], dict[tuple[str, str], int]] = {}
         """Bytes of the last sparse messages, by group, sender and receiver."""
         self.details: dict[Sequence[Net], dict[tuple[str, str], Details]] = {}
@@ -172,7 +172,7 @@ class NodewiseExchange:
         """
         assert self._copies is not None
         source, target = self._copies[nets, sender], self._copies[nets, receiver]
-        ids = self._experiment.nodes
+        ids = self._plan.nodes
         data = source.encode(ids[receiver], [self._exchanged[net][sender] for net in nets])
         self.sizes[nets][ids[sender], ids[receiver]] = len(data)
         message = target.decode(ids[sender], data)
@@ -183,7 +183,7 @@ class NodewiseExchange:
     def _own_mix(
         self, net: Net, node: int, round_: int, incoming: Mapping[int, Incoming], own: float
     ) -> list[float]:
-        exchange, ids = self._experiment.own_exchange, self._experiment.nodes
+        exchange, ids = self._plan.own_exchange, self._plan.nodes
         came = [Came(ids[source], round_, one) for source, one in incoming.items()]
         first, state = exchange.first, self._own_states.of(node)
         at = exchange.at(ids[node], round_, (net,), first[ids[node]], first, state)
@@ -191,9 +191,9 @@ class NodewiseExchange:
         return exchange.mix(at, self._exchanged[net][node], came, own, merit)
 
     def _merit(self, net: Net, node: int, vector_E: Tensor) -> float:
-        experiment = self._experiment
+        plan = self._plan
         own = {other: vectors_NE[node] for other, vectors_NE in self._exchanged.items()}
-        return experiment.merit(net, vector_E, own, experiment.nodes[node])
+        return plan.merit(net, vector_E, own, plan.nodes[node])
 
     def _messages(
         self, nets: Sequence[Net], senders: Sequence[Sequence[int]], *, is_training: bool
@@ -239,7 +239,7 @@ class NodewiseExchange:
                 a sender's entry is the smaller of its two shares.
         """
         heard = [_row(rows, node) for node in range(len(rows.row_of_N))]
-        ids, notes = self._experiment.nodes, [MergeNotes() for _ in heard]
+        ids, notes = self._plan.nodes, [MergeNotes() for _ in heard]
         senders = [sources.tolist() for sources, _, _ in heard]
         messages = self._messages(nets, senders, is_training=round_ is not None)
         if limited is not None:
@@ -255,8 +255,8 @@ class NodewiseExchange:
                     for j, weight in zip(sources.tolist(), weights.tolist(), strict=True)
                 }
                 sent = {ids[j]: one.vector_P for j, one in incoming.items()}
-                with counts_guarded(self._experiment.size_table, net, own_E, sent):
-                    if round_ is not None and self._experiment.algorithm.has_own_mixer:
+                with counts_guarded(self._plan.size_table, net, own_E, sent):
+                    if round_ is not None and self._plan.algorithm.has_own_mixer:
                         used = self._own_mix(net, node, round_, incoming, own)
                     else:
                         used = self._mixers[net][node](own_E, [*incoming.values()], own)
@@ -293,9 +293,9 @@ class LossyExchange:
 
     STATE: ClassVar = {"senders": "_senders"}
 
-    def __init__(self, experiment: Experiment, shares: RankNodes) -> None:
-        self._rank, self._networks = shares, experiment.model.networks
-        self._senders = {net: experiment.sender(net) for net in NETS}
+    def __init__(self, plan: LoadedPlan, shares: RankNodes) -> None:
+        self._rank, self._networks = shares, plan.model.networks
+        self._senders = {net: plan.sender(net) for net in NETS}
         self._buffers: dict[Net, Tensor] = {}
 
     @torch.no_grad()
@@ -499,13 +499,13 @@ class FeedbackRequests:
 
     STATE: ClassVar = {"rng": "_rng"}
 
-    def __init__(self, experiment: Experiment) -> None:
-        self._nodes, self._config = experiment.nodes, experiment.config
-        self._image_shape = experiment.model.image_shape
-        self._device = experiment.device
-        self._neighbors = experiment.overlay.neighbor_indices()
+    def __init__(self, plan: LoadedPlan) -> None:
+        self._nodes, self._config = plan.nodes, plan.config
+        self._image_shape = plan.model.image_shape
+        self._device = plan.device
+        self._neighbors = plan.overlay.neighbor_indices()
         self._degrees_N = np.array([len(around) for around in self._neighbors])
-        self._sizes_N = np.array([len(experiment.shards[node]) for node in self._nodes])
+        self._sizes_N = np.array([len(plan.shards[node]) for node in self._nodes])
         self._rng = stream(self._config.seed, EVERYONE, "judges")
         self._asked_N, self._answered_N = np.zeros((2, len(self._nodes)), dtype=np.int64)
         """How often each node has asked and answered others since the last `traffic`."""

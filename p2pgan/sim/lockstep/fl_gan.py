@@ -22,7 +22,7 @@ from p2pgan.gan.sites.merging import counts_guarded
 from p2pgan.mixing.coordinator import Server, combined, fair, mean_rows, select, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import rounded
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.updates import (
     Update,
     UpdateWriter,
@@ -54,24 +54,22 @@ class Federation:
         "elastic": "_elastic",
     }
 
-    def __init__(
-        self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]
-    ) -> None:
+    def __init__(self, plan: LoadedPlan, nodes: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
         """Takes the initial model from `exchanged`: a matrix per network, with a row per node.
 
         Later rounds change these matrices in place. `nodes` says which nodes are in this process.
         """
-        settings, has_changes = experiment.config.fl, experiment.sends_changes
+        settings, has_changes = plan.config.fl, plan.sends_changes
         self._rank, self._exchanged = nodes, exchanged
-        self._workers = {net: experiment.sender(net) for net in NETS}
-        self._coordinator = {net: experiment.sender(net) for net in NETS}
-        self._samples = [len(experiment.shards[node]) for node in experiment.nodes]
-        self._number, self._weighting = experiment.round_nodes, settings.weighting
+        self._workers = {net: plan.sender(net) for net in NETS}
+        self._coordinator = {net: plan.sender(net) for net in NETS}
+        self._samples = [len(plan.shards[node]) for node in plan.nodes]
+        self._number, self._weighting = plan.round_nodes, settings.weighting
         self._limit = settings.secure_limit if settings.secure else None
-        self._rng = stream(experiment.config.seed, EVERYONE, "selection")
-        self._networks = experiment.model.networks
-        self._rules = {net: rule_for(experiment.config.robust, net) for net in NETS}
-        self._table, self._nodes = experiment.size_table, experiment.nodes
+        self._rng = stream(plan.config.seed, EVERYONE, "selection")
+        self._networks = plan.model.networks
+        self._rules = {net: rule_for(plan.config.robust, net) for net in NETS}
+        self._table, self._nodes = plan.size_table, plan.nodes
         self._is_guarded = self._table is not None and not self._table.is_trusting
         has_step = settings.momentum or settings.step_size != 1 or has_changes or self._is_guarded
         self._servers = {
@@ -177,12 +175,10 @@ class ChangeFederation(Federation):
 
     STATE: ClassVar = {**Federation.STATE, "writers": "_writers"}
 
-    def __init__(
-        self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]
-    ) -> None:
-        super().__init__(experiment, nodes, exchanged)
-        self._experiment = experiment
-        self._writers = [UpdateWriter(experiment) for _ in experiment.nodes]
+    def __init__(self, plan: LoadedPlan, nodes: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
+        super().__init__(plan, nodes, exchanged)
+        self._plan = plan
+        self._writers = [UpdateWriter(plan) for _ in plan.nodes]
         self._base: Vectors = {}
 
     def begin(self, weights: Weights) -> None:
@@ -193,10 +189,10 @@ class ChangeFederation(Federation):
         self._remember(weights)
         updates = [self._update(worker, self._base) for worker in weights]
         losses = [update.loss for update in updates]
-        weights_K = fair([*weights.values()], losses, self._experiment.config.fl.fairness)
+        weights_K = fair([*weights.values()], losses, self._plan.config.fl.fairness)
         for net, server in self._servers.items():
             model_P, size = server.model_P, self._networks[net].size
-            vectors = applied(self._experiment, updates, net, model_P)
+            vectors = applied(self._plan, updates, net, model_P)
             mean_P = combined(self._rules[net], vectors, weights_K, model_P, size)
             self._step(net, mean_P, dict(zip(weights, vectors, strict=True)))
             self._exchanged[net][:] = self._sent(net)
@@ -204,12 +200,12 @@ class ChangeFederation(Federation):
 
     def _update(self, worker: int, base: Vectors) -> Update:
         """Returns a worker's weight change since `base`, after encoding and decoding it."""
-        experiment, node = self._experiment, self._experiment.nodes[worker]
+        plan, node = self._plan, self._plan.nodes[worker]
         own = {net: matrix_NP[worker] for net, matrix_NP in self._exchanged.items()}
-        loss = experiment.judge(base["G"], node) if experiment.config.fl.fairness else 0.0
+        loss = plan.judge(base["G"], node) if plan.config.fl.fairness else 0.0
         data = self._writers[worker](own, base, loss)
         self.sizes[node, COORDINATOR] = len(data)
-        return read_update(experiment, data)
+        return read_update(plan, data)
 
     def _sent(self, net: Net) -> Tensor:
         """Returns the coordinator's network as a worker gets it, after any lossy compression."""
@@ -235,14 +231,12 @@ class AsyncFederation(ChangeFederation):
         "versions": "_versions",
     }
 
-    def __init__(
-        self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]
-    ) -> None:
-        super().__init__(experiment, nodes, exchanged)
+    def __init__(self, plan: LoadedPlan, nodes: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
+        super().__init__(plan, nodes, exchanged)
         models = {net: server.model_P for net, server in self._servers.items()}
-        self._parameters = parameter_servers(experiment, models)
+        self._parameters = parameter_servers(plan, models)
         self._pulled = {net: matrix_NP.clone() for net, matrix_NP in exchanged.items()}
-        self._versions = [0] * len(experiment.nodes)
+        self._versions = [0] * len(plan.nodes)
 
     def begin(self, weights: Weights) -> None:
         del weights
@@ -251,7 +245,7 @@ class AsyncFederation(ChangeFederation):
 
     @torch.no_grad()
     def aggregate(self, weights: Weights) -> Weights:
-        used_weights, nodes = {}, self._experiment.nodes
+        used_weights, nodes = {}, self._plan.nodes
         pulled = {net: matrix_NP.unbind() for net, matrix_NP in self._pulled.items()}
         for worker in self._rng.permutation(len(weights)).tolist():
             base = {net: pulled[net][worker] for net in NETS}

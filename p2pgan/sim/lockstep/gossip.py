@@ -39,7 +39,7 @@ from p2pgan.mixing.averaging import (
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, Tours
 from p2pgan.node.work.gossip import without_negative_moments
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import Round, has_clocks, has_exact_mean, push_guard
 from p2pgan.plan.own_step import step_metrics
 from p2pgan.plan.reading import has_secrets
@@ -68,10 +68,10 @@ ASKING_NODES_MAX = 5000
 """The node limit of `gossip-feedback`, whose draw weighs all pairs in every iteration."""
 
 
-def check_size(experiment: Experiment) -> None:
+def check_size(plan: LoadedPlan) -> None:
     """Raises `ConfigError` if `gossip-feedback`, whose cost is quadratic, has too many nodes."""
-    count = len(experiment.nodes)
-    if experiment.algorithm.asks and count > ASKING_NODES_MAX:
+    count = len(plan.nodes)
+    if plan.algorithm.asks and count > ASKING_NODES_MAX:
         expected = f"at most {ASKING_NODES_MAX:,} nodes with `gossip-feedback`"
         hint = "use fewer nodes or `algorithm=gossip`, since this one's cost grows quadratically"
         raise ConfigError(expected=expected, got=f"{count:,}", at="nodes", hint=hint)
@@ -113,24 +113,24 @@ class Lockstep(Simulation):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        experiment = self.experiment
-        self._index = {node: index for index, node in enumerate(experiment.nodes)}
-        self._askings = FeedbackRequests(experiment) if experiment.algorithm.asks else None
+        plan = self.plan
+        self._index = {node: index for index, node in enumerate(plan.nodes)}
+        self._askings = FeedbackRequests(plan) if plan.algorithm.asks else None
         self.cohort = (
-            trainees(experiment, [experiment.nodes[i] for i in self.rank.own])
+            trainees(plan, [plan.nodes[i] for i in self.rank.own])
             if self._askings is None
-            else experiment.cohort(experiment.nodes, asking=self._askings.asking)
+            else plan.cohort(plan.nodes, asking=self._askings.asking)
         )
-        self._draw = experiment.algorithm.draw(experiment.config.exchange, lockstep=True)
-        self._rng = stream(experiment.config.seed, EVERYONE, "draws")
+        self._draw = plan.algorithm.draw(plan.config.exchange, lockstep=True)
+        self._rng = stream(plan.config.seed, EVERYONE, "draws")
         self._drawn: Arrivals = ()
         """The latest draw."""
-        self._weights = _travelling_weights(experiment)
-        self._iterations_N = np.zeros(len(experiment.nodes), dtype=np.int64)
-        is_random = experiment.config.swap.draw == "random"
-        self._tours = Tours(len(experiment.nodes), is_random=is_random)
+        self._weights = _travelling_weights(plan)
+        self._iterations_N = np.zeros(len(plan.nodes), dtype=np.int64)
+        is_random = plan.config.swap.draw == "random"
+        self._tours = Tours(len(plan.nodes), is_random=is_random)
         watched = [
-            movement(experiment.algorithm, experiment.config.exchange, self._networks(place))
+            movement(plan.algorithm, plan.config.exchange, self._networks(place))
             for place in range(len(self.rank.own))
         ]
         self._movements = [one for one in watched if one is not None]
@@ -138,26 +138,26 @@ class Lockstep(Simulation):
         """Nodes that send nothing in this round (`exchange.threshold`)."""
         self._diverged: frozenset[int] = frozenset()
         """The sites of a site model that are left out of all exchanges, as a daemon's gate does."""
-        own = [experiment.nodes[index] for index in self.rank.own]
-        self._round = Round(experiment, self.cohort, range(len(own)), own)
+        own = [plan.nodes[index] for index in self.rank.own]
+        self._round = Round(plan, self.cohort, range(len(own)), own)
         self._guards: Guards | None = None
         self._watch: WorkerWatch | None = None
-        is_seen = experiment.algorithm.is_federated and not experiment.config.fl.secure
-        if experiment.is_watchful and is_seen:
-            self._watch = WorkerWatch(experiment, self.rank, self.cohort.exchanged)
-        if experiment.is_guarded or push_guard(experiment) != "off":
-            self._guards = Guards(experiment, self.rank, self.cohort.exchanged)
-        self._attackers, self._lossy = Attackers(experiment), LossyExchange(experiment, self.rank)
+        is_seen = plan.algorithm.is_federated and not plan.config.fl.secure
+        if plan.is_watchful and is_seen:
+            self._watch = WorkerWatch(plan, self.rank, self.cohort.exchanged)
+        if plan.is_guarded or push_guard(plan) != "off":
+            self._guards = Guards(plan, self.rank, self.cohort.exchanged)
+        self._attackers, self._lossy = Attackers(plan), LossyExchange(plan, self.rank)
         self._federation: Federation | None = None
         self._one_by_one: NodewiseExchange | None = None
-        self._own_states = OwnStates(experiment)
-        if experiment.algorithm.is_federated:
-            kind = AsyncFederation if experiment.algorithm.staleness else ChangeFederation
-            self._federation = (kind if experiment.sends_changes else Federation)(
-                experiment, self.rank, self.cohort.exchanged
+        self._own_states = OwnStates(plan)
+        if plan.algorithm.is_federated:
+            kind = AsyncFederation if plan.algorithm.staleness else ChangeFederation
+            self._federation = (kind if plan.sends_changes else Federation)(
+                plan, self.rank, self.cohort.exchanged
             )
-        elif self._attackers or not experiment.algorithm.mixes_linearly(experiment.config):
-            self._one_by_one = NodewiseExchange(experiment, self.cohort.exchanged, self._own_states)
+        elif self._attackers or not plan.algorithm.mixes_linearly(plan.config):
+            self._one_by_one = NodewiseExchange(plan, self.cohort.exchanged, self._own_states)
 
     def state(self) -> Iterator[bytes]:
         yield from super().state()
@@ -166,15 +166,15 @@ class Lockstep(Simulation):
 
     def restore(self, pieces: Iterator[bytes]) -> None:
         super().restore(pieces)
-        restored(self, unpacked(next(pieces), self.experiment.device))
+        restored(self, unpacked(next(pieces), self.plan.device))
         for place in range(len(self.rank.own)):
             self.cohort.restore(place, next(pieces))
-        if not self.round and has_secrets(self.experiment.config) and self.experiment.price.is_once:
+        if not self.round and has_secrets(self.plan.config) and self.plan.price.is_once:
             self._keep_releases()
 
     def _keep_releases(self) -> None:
         """Starts from any statistics that are saved, since new noise would spend ε again."""
-        plan = self.experiment
+        plan = self.plan
         for generator_V, index in zip(self.cohort.vectors["G"], self.rank.own, strict=True):
             if (path := self.directory.checkpoint(plan.nodes[index])).is_file():
                 generator_V.copy_(load(path, plan.model).generator)
@@ -186,7 +186,7 @@ class Lockstep(Simulation):
     @property
     def _sound(self) -> list[int]:
         """The nodes that have not diverged, and that the guards do not leave out."""
-        plan, left_out = self.experiment, set[str]()
+        plan, left_out = self.plan, set[str]()
         if self._guards is not None and any(kept_out := self._guards.kept_out):
             for decision in Conclusion(plan.overlay, kept_out, self._diverged).decisions.values():
                 left_out.update(decision.missing)
@@ -195,7 +195,7 @@ class Lockstep(Simulation):
 
     def _find_diverged(self) -> frozenset[int]:
         """Returns the nodes of a site model whose networks are not finite, unless all are so."""
-        if not self.experiment.model.kind.is_site_model:
+        if not self.plan.model.kind.is_site_model:
             return frozenset()
         sums_O = sum(self.cohort.vectors[net].sum(1) for net in NETS)
         sums_N = self.rank.gather(torch.as_tensor(sums_O).cpu().double().numpy()[:, None])[:, 0]
@@ -212,7 +212,7 @@ class Lockstep(Simulation):
 
         It is `None` unless the run is meant to have one result, and the last step has not made it.
         """
-        plan, config, sound = self.experiment, self.experiment.config, self._sound
+        plan, config, sound = self.plan, self.plan.config, self._sound
         is_owed = self.last_step is None and (config.final == "average" or config.score.patience)
         is_shared = plan.model.kind.is_site_model and "G" in plan.algorithm.mixed
         is_plain = config.robust.is_trusting and not (self._attackers or self._federation)
@@ -225,9 +225,9 @@ class Lockstep(Simulation):
 
     def _rows_kept(self, generators_OV: Tensor) -> AbstractContextManager[None]:
         """Returns a context after which the generators have the newest row of each site."""
-        if not has_clocks(self.experiment):
+        if not has_clocks(self.plan):
             return nullcontext()
-        model = self.experiment.model
+        model = self.plan.model
         buffers = generators_OV[:, model.generator.parameters :].cpu().double().numpy()
         others = torch.from_numpy(self.rank.gather(buffers)[self._sound]).float()
         own = [generators_OV[place] for place in self._places(self._sound)]
@@ -243,15 +243,15 @@ class Lockstep(Simulation):
         ]
 
     def _honest_generators(self) -> Iterable[Tensor]:
-        nodes, hostile = self.experiment.nodes, self.experiment.attackers
+        nodes, hostile = self.plan.nodes, self.plan.attackers
         own = enumerate(self.rank.own)
         return (self.cohort.vectors["G"][place] for place, at in own if nodes[at] not in hostile)
 
     def _nodes(self) -> Iterable[str]:
-        return self.experiment.nodes
+        return self.plan.nodes
 
     def score(self) -> None:
-        nodes = self.experiment.nodes
+        nodes = self.plan.nodes
         with self._timed("score_s"):
             own = [
                 self._score_generator(vector_P, nodes[index])
@@ -259,18 +259,18 @@ class Lockstep(Simulation):
             ]
             scores = self._of_all_ranks(own)
             self.distances = self._distances()
-            if self.experiment.config.score.discriminators:
+            if self.plan.config.score.discriminators:
                 self.recognition = self._recognition()
-        sampled = self.experiment.scoring.sampled_nodes
+        sampled = self.plan.scoring.sampled_nodes
         indices = [self._index[node] for node in sampled]
         rows = self.rank.rows(indices, self.cohort.scored)
         self._finish_scoring(scores, dict(zip(sampled, rows, strict=True)))
 
     def _recognition(self) -> dict[str, list[float]]:
         """Returns, by honest node and class, how well its discriminator tells real from fake."""
-        experiment, vectors = self.experiment, self.cohort.vectors
+        plan, vectors = self.plan, self.cohort.vectors
         own_OC = [
-            experiment.scoring.recognition(generator_P, discriminator_P, experiment.nodes[index])
+            plan.scoring.recognition(generator_P, discriminator_P, plan.nodes[index])
             for generator_P, discriminator_P, index in zip(
                 vectors["G"], vectors["D"], self.rank.own, strict=True
             )
@@ -278,20 +278,20 @@ class Lockstep(Simulation):
         rows = self.rank.gather(np.array(own_OC)).tolist()
         return {
             node: classes
-            for node, classes in zip(experiment.nodes, rows, strict=True)
-            if node not in experiment.attackers
+            for node, classes in zip(plan.nodes, rows, strict=True)
+            if node not in plan.attackers
         }
 
     def measure(self) -> None:
-        nodes = self.experiment.nodes
-        measured = set(self.experiment.scoring.measured_nodes)
+        nodes = self.plan.nodes
+        measured = set(self.plan.scoring.measured_nodes)
         with self._timed("score_s"):
-            own_OK = np.zeros((len(self.rank.own), FIGURES + self.experiment.dataset.classes))
+            own_OK = np.zeros((len(self.rank.own), FIGURES + self.plan.dataset.classes))
             for row_K, vector_P, index in zip(
                 own_OK, self.cohort.scored, self.rank.own, strict=True
             ):
                 if nodes[index] in measured:
-                    row_K[:] = self.experiment.scoring.quality(vector_P, nodes[index]).numbers()
+                    row_K[:] = self.plan.scoring.quality(vector_P, nodes[index]).numbers()
             rows = zip(nodes, self.rank.gather(own_OK).tolist(), strict=True)
         self.quality = {node: Quality.of_numbers(row) for node, row in rows if node in measured}
         self._record_quality()
@@ -299,7 +299,7 @@ class Lockstep(Simulation):
     def save(self, reason: str) -> None:
         with self._timed("log_s"):
             self._save()
-            for node, count in zip(self.experiment.nodes, self._iterations_N.tolist(), strict=True):
+            for node, count in zip(self.plan.nodes, self._iterations_N.tolist(), strict=True):
                 body = schema.NodeStopped(reason=reason, iterations=count, rounds=self.round)
                 self._record(body, node)
 
@@ -309,16 +309,16 @@ class Lockstep(Simulation):
 
     def _epsilon(self, node: str) -> float | None:
         iterations = int(self._iterations_N[self._index[node]])
-        return self.experiment.epsilon(iterations + self.repeated, node)
+        return self.plan.epsilon(iterations + self.repeated, node)
 
     def _take_last_step(self) -> None:
         """Makes the nodes converge after training, by a vote or by averaging (the setting `final`).
 
         This is skipped if all nodes already hold the same networks, as after a coordinator's mean.
         """
-        step = self.experiment.config.final
+        step = self.plan.config.final
         assert step != "none"
-        agreed: int | None = len(self.experiment.nodes) if step == "agree" else None
+        agreed: int | None = len(self.plan.nodes) if step == "agree" else None
         origin: str | None = None
         before = self.standing()
         if not self._are_equal():
@@ -330,7 +330,7 @@ class Lockstep(Simulation):
                 agreed, origin = self._agree()
             else:
                 self.scored_round = None  # averaging outdates the scores
-                if has_exact_mean(self.experiment):
+                if has_exact_mean(self.plan):
                     self._take_mean()
                 else:
                     with self._rows_kept(self.cohort.vectors["G"]):
@@ -338,7 +338,7 @@ class Lockstep(Simulation):
                 self.cohort.scored.copy_(self.cohort.vectors["G"])
             self.score()
             self._keep_best()
-            if self.experiment.config.score.final_samples:
+            if self.plan.config.score.final_samples:
                 self.measure()
         self.last_step = LastStep(
             step=step, rounds=self.last_rounds, agreed=agreed, origin=origin, before=before
@@ -346,7 +346,7 @@ class Lockstep(Simulation):
 
     def _are_equal(self) -> bool:
         """Returns whether all nodes hold identical networks, including the generator's EMA."""
-        first_N = [0] * len(self.experiment.nodes)
+        first_N = [0] * len(self.plan.nodes)
         differ_O = np.zeros((len(self.rank.own), 1))
         for matrix_OP in (self.cohort.scored, self.cohort.vectors["G"], self.cohort.vectors["D"]):
             for place, first_P in enumerate(self.rank.fetch(first_N, matrix_OP)):
@@ -377,23 +377,23 @@ class Lockstep(Simulation):
         Returns the number of nodes that made the most common choice, and the id of the node that
         trained the networks they chose.
         """
-        experiment = self.experiment
-        self._draw = experiment.algorithm.last_step_draw(experiment.config)
+        plan = self.plan
+        self._draw = plan.algorithm.last_step_draw(plan.config)
         with self._timed("exchange_s"):
             schedule = last_step.Schedule(self._rehearsed(last_step.spreading_rounds))
-        election = Election(experiment, self.rank, self.cohort.vectors["G"], schedule)
-        asked = last_step.judging(experiment.overlay.neighbor_indices(), self._rng)
+        election = Election(plan, self.rank, self.cohort.vectors["G"], schedule)
+        asked = last_step.judging(plan.overlay.neighbor_indices(), self._rng)
         for round_ in range(1, schedule.rounds + 1):
             self.last_rounds = round_
             arrivals = asked[round_ - 1] if round_ <= len(asked) else self._arrivals()
-            log = self._exchange_log(experiment.algorithm.shared)
+            log = self._exchange_log(plan.algorithm.shared)
             # Casting a vote means computing a score, which dominates the time.
             with self._timed("score_s"):
                 entries = list(election.play(round_, arrivals, log))
             self._end_last_round([(log, entries)])
         origins = election.origins()
         with self._timed("exchange_s"):
-            for net in experiment.algorithm.shared:
+            for net in plan.algorithm.shared:
                 self.rank.mix(copying_rows(origins), self.cohort.vectors[net])
             self.cohort.scored.copy_(self.cohort.vectors["G"])
         for voter in election.voters():
@@ -401,11 +401,11 @@ class Lockstep(Simulation):
             body = schema.Agreed(origin=merit.origin, merit=merit.score, votes=merit.votes)
             self._record(body, voter.node)
         agreed, origin = max((count, -origin) for origin, count in Counter(origins).items())
-        return agreed, experiment.nodes[-origin]
+        return agreed, plan.nodes[-origin]
 
     def _average(self) -> None:
         """Runs rounds of averaging without training, until all nodes' networks are nearly equal."""
-        groups = self.experiment.algorithm.last_step_groups
+        groups = self.plan.algorithm.last_step_groups
         with self._timed("exchange_s"):
             rounds = self._rehearsed(last_step.averaging_rounds)
         for round_ in range(1, rounds + 1):
@@ -428,7 +428,7 @@ class Lockstep(Simulation):
 
     def _take_mean(self) -> None:
         """Gives all nodes the exact mean of their networks along a tree, as paired daemons do."""
-        plan, nets = self.experiment, self.experiment.algorithm.shared
+        plan, nets = self.plan, self.plan.algorithm.shared
         brought = {net: self._brought(net) for net in nets}
         if self._guards is not None:
             self._guards.check_last(self._diverged, self._forged)
@@ -446,7 +446,7 @@ class Lockstep(Simulation):
 
     def _hand_out(self, end: Conclusion) -> None:
         """Lets honest nodes fetch a majority's generator, and logs the mean that each holds."""
-        plan, ids = self.experiment, self.experiment.nodes
+        plan, ids = self.plan, self.plan.nodes
         honest = {node for node in end.roots if ids[node] not in plan.attackers}
         fetched = {node: end.fetched[node] for node in honest & end.fetched.keys()}
         self._apart = tuple(ids[node] for node in honest if not end.decisions[node].is_result)
@@ -465,8 +465,8 @@ class Lockstep(Simulation):
                 self._record(body, ids[node])
 
     def _rehearsed(self, rounds: Callable[[Draw, Neighbors, np.random.Generator], int]) -> int:
-        neighbors = self.experiment.overlay.neighbor_indices()
-        rng = stream(self.experiment.config.seed, EVERYONE, "rehearsal")
+        neighbors = self.plan.overlay.neighbor_indices()
+        rng = stream(self.plan.config.seed, EVERYONE, "rehearsal")
         return rounds(self._draw, neighbors, rng)
 
     def _end_last_round(self, exchanges: list[tuple[ExchangeLog, Iterable[Entry]]]) -> None:
@@ -478,11 +478,11 @@ class Lockstep(Simulation):
 
     def _checkpoints(self, united_OV: Tensor | None = None) -> Iterator[Checkpoint]:
         matrices: dict[str, Tensor] = {net: self.cohort.vectors[net] for net in NETS}
-        if self.experiment.config.train.ema or united_OV is not None:
+        if self.plan.config.train.ema or united_OV is not None:
             matrices["ema"] = self.cohort.scored if united_OV is None else united_OV
-        nodes, local = self.experiment.nodes, []
-        if self.experiment.model.step == "own":
-            own = (self.experiment.local_state(nodes[index]) for index in self.rank.own)
+        nodes, local = self.plan.nodes, []
+        if self.plan.model.step == "own":
+            own = (self.plan.local_state(nodes[index]) for index in self.rank.own)
             local = [state for _, state in self.rank.collect_bytes(own)]
         for index, vectors in self.rank.collect(matrices):
             networks = {net: vectors[net] for net in NETS}
@@ -492,7 +492,7 @@ class Lockstep(Simulation):
     def _save(self) -> None:
         # A run may be killed at any time, and these checkpoints are then its result.
         for checkpoint in self._checkpoints(self._united()):
-            self._write_checkpoint(checkpoint, self.experiment.model)
+            self._write_checkpoint(checkpoint, self.plan.model)
         self.saved_iterations = self.iterations
 
     def _play_round(self) -> None:
@@ -511,7 +511,7 @@ class Lockstep(Simulation):
         self._diverged = self._find_diverged()
         if weights and self._diverged and (total := sum(weights.get(i, 0) for i in self._sound)):
             weights = {i: share / total for i, share in weights.items() if i not in self._diverged}
-        algorithm, config = self.experiment.algorithm, self.experiment.config
+        algorithm, config = self.plan.algorithm, self.plan.config
         groups, swapped = algorithm.due(self.round, config), algorithm.swaps_due(self.round, config)
         with self._timed("exchange_s"):
             if algorithm.own is not None:
@@ -543,19 +543,19 @@ class Lockstep(Simulation):
     @property
     def _has_common_average(self) -> bool:
         """Whether the generator's moving average is the coordinator's, and not each node's own."""
-        return bool(self._federation and self.experiment.config.train.ema)
+        return bool(self._federation and self.plan.config.train.ema)
 
     def _follow(self, mean_P: Tensor, added: int) -> None:
         """Updates the coordinator's moving average after a round, and gives it to every node."""
-        trained, ema = self.experiment.model.generator.parameters, self.experiment.config.train.ema
+        trained, ema = self.plan.model.generator.parameters, self.plan.config.train.ema
         follow_round(mean_P, self.cohort.vectors["G"][0], trained, ema, added, self.iterations)
         self.cohort.scored.copy_(mean_P)
 
     def _train(self, trained: Sequence[int]) -> Losses:
         """Trains the nodes with indices `trained` for a round; returns this process's losses."""
-        left = self.experiment.config.iterations - self.iterations
-        iterations = min(self.experiment.exchange_every, left)
-        idle = {self._index[node] for node in self.experiment.idle}
+        left = self.plan.config.iterations - self.iterations
+        iterations = min(self.plan.exchange_every, left)
+        idle = {self._index[node] for node in self.plan.idle}
         losses = self.cohort.train(iterations, self._places(i for i in trained if i not in idle))
         self.iterations += iterations
         self._iterations_N[trained] += iterations
@@ -610,16 +610,16 @@ class Lockstep(Simulation):
 
         A node that does not swap is its own partner.
         """
-        sources = self._tours.swap(self.experiment.overlay.neighbor_indices(), self._rng)
+        sources = self._tours.swap(self.plan.overlay.neighbor_indices(), self._rng)
         if self._diverged:
             pairs = enumerate(sources)
             sources = [j if self._diverged.isdisjoint((i, j)) else i for i, j in pairs]
-        kept = self.experiment.config.swap.kept
+        kept = self.plan.config.swap.kept
         for net in swapped:
             exchanged_OE = self.cohort.exchanged[net]
             if self._attackers:
                 self._attackers.swap(net, exchanged_OE, sources)
-                without_negative_moments(exchanged_OE, self.experiment.model.networks[net])
+                without_negative_moments(exchanged_OE, self.plan.model.networks[net])
             self._lossy.mix(net, swapping_rows(sources, kept), exchanged_OE)
         return sources
 
@@ -639,19 +639,19 @@ class Lockstep(Simulation):
         During training, nodes that have changed by less than `exchange.threshold` do not send.
         """
         drawn: Arrivals
-        algorithm, draw = self.experiment.algorithm, self._draw
+        algorithm, draw = self.plan.algorithm, self._draw
         if algorithm.has_own_draw and not self.last_rounds:
             states = [*map(self._own_states.of, range(self.rank.nodes))]
-            drawn = self.experiment.own_exchange.arrivals(self.round, nets, states)
-        elif self.experiment.is_paired and not self.last_rounds:
-            partner_of, group = self.experiment.pairings.first.partner, algorithm.groups.index(nets)
-            partners = (partner_of(node, self.round, group) for node in self.experiment.nodes)
+            drawn = self.plan.own_exchange.arrivals(self.round, nets, states)
+        elif self.plan.is_paired and not self.last_rounds:
+            partner_of, group = self.plan.pairings.first.partner, algorithm.groups.index(nets)
+            partners = (partner_of(node, self.round, group) for node in self.plan.nodes)
             drawn = [[] if partner is None else [self._index[partner]] for partner in partners]
         else:
-            if self.experiment.sends_apart and nets == algorithm.groups[1]:
-                exchange = self.experiment.config.exchange
+            if self.plan.sends_apart and nets == algorithm.groups[1]:
+                exchange = self.plan.config.exchange
                 draw = algorithm.draw(exchange, lockstep=True, taken=self._drawn)
-            drawn = self._drawn = draw(self.experiment.overlay.neighbor_indices(), self._rng)
+            drawn = self._drawn = draw(self.plan.overlay.neighbor_indices(), self._rng)
         if not self._silent or self.last_rounds:
             return drawn
         return [[source for source in sources if source not in self._silent] for sources in drawn]
@@ -675,7 +675,7 @@ class Lockstep(Simulation):
             return log.through_coordinator()
         if self._one_by_one is not None:
             log.details = self._one_by_one.details.get(log.nets, {})
-        if self.experiment.algorithm.traits.trade == "pair" and not self.last_rounds:
+        if self.plan.algorithm.traits.trade == "pair" and not self.last_rounds:
             return log.between_pairs(heard.arrivals)
         limited = self._guards.details.get(log.nets, {}) if self._guards else {}
         log.details = {**log.details, **limited}
@@ -683,12 +683,12 @@ class Lockstep(Simulation):
         return log.between_nodes(heard.arrivals, heard.rows if is_uneven else None)
 
     def _exchange_log(self, nets: tuple[Net, ...]) -> ExchangeLog:
-        size = sum(self.experiment.codecs[net].bytes for net in nets)
-        size = size or self.experiment.images_bytes
-        purpose: str | None = self.experiment.algorithm.traits.purpose
+        size = sum(self.plan.codecs[net].bytes for net in nets)
+        size = size or self.plan.images_bytes
+        purpose: str | None = self.plan.algorithm.traits.purpose
         if self.last_rounds:
-            purpose = "average" if self.experiment.config.final == "average" else None
-        log = ExchangeLog(self.experiment.nodes, self._log_round, nets, size, purpose)
+            purpose = "average" if self.plan.config.final == "average" else None
+        log = ExchangeLog(self.plan.nodes, self._log_round, nets, size, purpose)
         if self._federation and not self.last_rounds:
             log.sizes = self._federation.sizes
         elif self._one_by_one is not None and not self.last_rounds:
@@ -716,7 +716,7 @@ class Lockstep(Simulation):
             self.bytes_total += sum(tally.payload_bytes for tally in body.sent.values())
 
     def _step_metrics(self, index: int) -> dict[str, float | None] | None:
-        if self.experiment.model.step != "own" or index not in self.rank.own:
+        if self.plan.model.step != "own" or index not in self.rank.own:
             return None
         return step_metrics(self.cohort, index - self.rank.own.start)
 
@@ -732,14 +732,14 @@ class Lockstep(Simulation):
                 exchange_s=exchange_s,
                 metrics=self._step_metrics(index),
             )
-            self._record(body, self.experiment.nodes[index])
+            self._record(body, self.plan.nodes[index])
 
 
-def _travelling_weights(experiment: Experiment) -> list[Averaging | SumWeights]:
+def _travelling_weights(plan: LoadedPlan) -> list[Averaging | SumWeights]:
     """Returns each node's averaging weight (as in push-sum), if it is sent with the networks.
 
     For algorithms that send no such weight, the list is empty.
     """
-    algorithm, config = experiment.algorithm, experiment.config.exchange
-    rules = [algorithm.weighting(config, experiment.counted(node)) for node in experiment.nodes]
+    algorithm, config = plan.algorithm, plan.config.exchange
+    rules = [algorithm.weighting(config, plan.counted(node)) for node in plan.nodes]
     return [weights for weights in rules if weights is not None and weights.travels]

@@ -13,7 +13,7 @@ from p2pgan.mixing.averaging import Rows, sparse_matrix
 from p2pgan.mixing.guard import Gap, Verdict, admitted, gap_between, step_of
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.plan.merging import Details, guards_of, push_guard, push_verdict, trained_values
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.protocol.gossip.last_mean import precedence, rounds_to_mean
 from p2pgan.protocol.suspicions import Steps, Suspicions
 from p2pgan.record.schema import OutOfLineReason, PeerOutOfLine
@@ -36,7 +36,7 @@ class Guards:
 
     STATE: ClassVar = {"guards": "_guards", "suspicions": "_suspicions"}
 
-    def __init__(self, plan: RunPlan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
+    def __init__(self, plan: Plan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
         self._plan, self._rank, self._exchanged = plan, rank, exchanged
         self._guards = [[*guards_of(plan, self._own(one)).values()] for one in range(len(rank.own))]
         self._trained = [trained_values(plan, self._own(one), NETS) for one in range(len(rank.own))]
@@ -225,7 +225,7 @@ class WorkerWatch:
 
     STATE: ClassVar = {"steps": "_steps"}
 
-    def __init__(self, plan: RunPlan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
+    def __init__(self, plan: Plan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
         self._plan, self._rank, self._exchanged = plan, rank, exchanged
         self._steps = Steps(is_defended=plan.is_defended)
         self._model: Mapping[Net, Tensor] = {}

@@ -16,7 +16,7 @@ from p2pgan.mixing.averaging import Rows, sparse_matrix
 from p2pgan.mixing.last_step import WORST, Schedule, Stage, Voter
 from p2pgan.mixing.peer_selection import Arrivals, Neighbors
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.absences import is_majority, missing_from
 from p2pgan.record.schema import MissingReason
 from p2pgan.sim.lockstep.exchange import Entry, ExchangeLog
@@ -27,16 +27,16 @@ class Election:
     """Simulates the vote in which nodes choose the best networks after training."""
 
     def __init__(
-        self, experiment: Experiment, shares: RankNodes, generators_OP: Tensor, schedule: Schedule
+        self, plan: LoadedPlan, shares: RankNodes, generators_OP: Tensor, schedule: Schedule
     ) -> None:
         """Prepares the vote for all nodes; `shares` says which of them are in this process.
 
         `generators_OP` holds those nodes' generator weights, which must not change during the vote.
         """
-        self._experiment, self._rank, self._generators_OP = experiment, shares, generators_OP
+        self._plan, self._rank, self._generators_OP = plan, shares, generators_OP
         self._schedule = schedule
-        self._voters = [Voter(node) for node in experiment.nodes]
-        self._index = {node: index for index, node in enumerate(experiment.nodes)}
+        self._voters = [Voter(node) for node in plan.nodes]
+        self._index = {node: index for index, node in enumerate(plan.nodes)}
 
     def play(self, round_: int, arrivals: Arrivals, log: ExchangeLog) -> Iterator[Entry]:
         """Runs round `round_` (from 1) of the vote on the best networks, and yields its log
@@ -72,7 +72,7 @@ class Election:
         for receiver, sources in enumerate(arrivals):
             voter = self._voters[receiver]
             for source, score in zip(sources, scores[receiver], strict=False):
-                origin = self._experiment.nodes[source]
+                origin = self._plan.nodes[source]
                 if voter.may_judge(origin):
                     voter.judged(origin, score)
                     yield from log.judged(source, receiver, score)
@@ -86,7 +86,7 @@ class Election:
         or 0 if no score is needed.
         """
         most = max(map(len, arrivals))
-        nodes, own = self._experiment.nodes, self._rank.own
+        nodes, own = self._plan.nodes, self._rank.own
         scores_OK = np.zeros((len(own), most))
         for k in range(most):
             sources_N = [
@@ -96,7 +96,7 @@ class Election:
             for place, node in enumerate(own):
                 if self._voters[node].may_judge(nodes[sources_N[node]]):
                     vector_P = fetched[place]
-                    scores_OK[place, k] = min(WORST, self._experiment.judge(vector_P, nodes[node]))
+                    scores_OK[place, k] = min(WORST, self._plan.judge(vector_P, nodes[node]))
         return self._rank.gather(scores_OK)
 
     def _spread(

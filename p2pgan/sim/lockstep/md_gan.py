@@ -182,7 +182,7 @@ class Panel:
 
     def _set(self, rows_NE: Tensor, steps: int) -> None:
         self._rows_NE = rows_NE
-        plan = self._parties.experiment
+        plan = self._parties.plan
         are_apart = plan.model.kind.traits.has_batch_per_worker
         most = 1 if are_apart else plan.config.engine.block_nodes or len(rows_NE)
         self._blocks = []
@@ -249,11 +249,11 @@ class MdGanLockstep(Simulation):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        experiment, seed = self.experiment, self.experiment.config.seed
-        self.parties = parties = Parties(experiment)
+        plan, seed = self.plan, self.plan.config.seed
+        self.parties = parties = Parties(plan)
         self._payloads = Payloads.of(parties)
         self._sizes = self._payloads.batches_bytes, self._payloads.feedback_bytes
-        self.workers = list(experiment.nodes)
+        self.workers = list(plan.nodes)
         """The living workers, in the run's order."""
         self._draws = parties.draws()
         self._faults, self._arrivals = (
@@ -270,9 +270,7 @@ class MdGanLockstep(Simulation):
             parties.batch_shape[0],
         )
         self._attackers = {
-            node: attacker
-            for node in experiment.nodes
-            if (attacker := experiment.liar(node)) is not None
+            node: attacker for node in plan.nodes if (attacker := plan.liar(node)) is not None
         }
         self._reminder: Reminder | None = None
         """The penalty that pulls the generator toward its weights at the last loss of a worker."""
@@ -300,7 +298,7 @@ class MdGanLockstep(Simulation):
 
     def restore(self, pieces: Iterator[bytes]) -> None:
         super().restore(pieces)
-        own, waiting, panels = unpacked(next(pieces), self.experiment.device)
+        own, waiting, panels = unpacked(next(pieces), self.plan.device)
         if current(own, self).get("reminder") is not None:
             self._remind()
         restored(self, own)
@@ -329,14 +327,14 @@ class MdGanLockstep(Simulation):
             self.distances = {}
             if len(self._panels) == 1:  # other architectures have no distance
                 self.distances["D"] = distances_from_mean(self._panels[0].vectors())
-            if self.experiment.config.score.discriminators:
+            if self.plan.config.score.discriminators:
                 self.recognition = self._recognition()
         self._finish_scoring({COORDINATOR: scores}, {COORDINATOR: self._generator})
 
     def _recognition(self) -> dict[str, list[float]]:
         """Returns, by worker and class, how well its discriminator tells real images from fakes."""
         return {
-            self.places[slot]: self.experiment.scoring.recognition(
+            self.places[slot]: self.plan.scoring.recognition(
                 self._generator, vector_P, self.places[slot], self.parties.model(slot)
             )
             for panel in self._panels
@@ -345,9 +343,7 @@ class MdGanLockstep(Simulation):
 
     def measure(self) -> None:
         with self._timed("score_s"):
-            self.quality = {
-                COORDINATOR: self.experiment.scoring.quality(self._generator, COORDINATOR)
-            }
+            self.quality = {COORDINATOR: self.plan.scoring.quality(self._generator, COORDINATOR)}
         self._record_quality()
 
     def save(self, reason: str) -> None:
@@ -366,22 +362,22 @@ class MdGanLockstep(Simulation):
         It assumes that every worker has trained a discriminator in every iteration.
         """
         assert node == COORDINATOR
-        return self.experiment.epsilon(self.iterations + self.repeated)
+        return self.plan.epsilon(self.iterations + self.repeated)
 
     @property
     def _generator(self) -> Tensor:
         """The flattened weights of the generator to score and sample: its EMA, if one is kept."""
-        return self._row_1E[0, -self.experiment.model.generator.size :]
+        return self._row_1E[0, -self.plan.model.generator.size :]
 
     # -- a round -----------------------------------------------------------------------------------
 
     def _play_round(self) -> None:
-        config, before = self.experiment.config, self.costs
-        left = min(self.experiment.exchange_every, config.iterations - self.iterations)
+        config, before = self.plan.config, self.costs
+        left = min(self.plan.exchange_every, config.iterations - self.iterations)
         threads = threads_of_calls(
-            self.experiment.model,
+            self.plan.model,
             self._data.batch * self.parties.discriminators,
-            self.experiment.machine,
+            self.plan.machine,
         )
         with (
             products_in(config.engine.precision),
@@ -433,7 +429,7 @@ class MdGanLockstep(Simulation):
 
         All get the same batches, except in asynchronous mode, where each has its own.
         """
-        if not self.experiment.config.md.asynchronous:
+        if not self.plan.config.md.asynchronous:
             return dict.fromkeys(sorted(self.places), self._source.generate(self.parties.batches))
         for slot in sorted(self.places):
             if slot not in self._waiting:
@@ -457,7 +453,7 @@ class MdGanLockstep(Simulation):
         With `part="d"` it is the batch to train on, and with `"g"` the batch on which to give the
         generator feedback. In asynchronous mode, these are its last and its first batch.
         """
-        if self.experiment.config.md.asynchronous:
+        if self.plan.config.md.asynchronous:
             return 0 if part == "g" else self.parties.own_batches - 1
         judged, learnt = self.parties.batches_of(slot)
         return judged if part == "g" else learnt
@@ -468,7 +464,7 @@ class MdGanLockstep(Simulation):
         Its gradient is forged if the worker is an attacker, and sparsified if `md.share` is below
         1.
         """
-        gradient, share = feedback.gradient, self.experiment.config.md.share
+        gradient, share = feedback.gradient, self.plan.config.md.share
         if (attacker := self._attackers.get(self.places[slot])) is not None:
             gradient = attacker.sent("G", gradient)
         if share < 1:
@@ -477,7 +473,7 @@ class MdGanLockstep(Simulation):
 
     def _learn(self, batches: dict[int, Batches], feedback: dict[int, Opinion]) -> None:
         slots = sorted(feedback)
-        if not self.experiment.config.md.asynchronous:
+        if not self.plan.config.md.asynchronous:
             in_order = {slot: feedback[slot] for slot in slots}
             self.parties.step(self._source, batches, in_order, self._reminder)
             return
@@ -503,22 +499,22 @@ class MdGanLockstep(Simulation):
             )
         for slot, worker in self.places.items():
             self._record_move(slot, before[slot], worker)
-        if self.experiment.config.md.moments == "reset":
+        if self.plan.config.md.moments == "reset":
             for panel in self._panels:
                 panel.forget()
 
     def _until_fault(self) -> int:
-        every = self.experiment.config.coordinator.lose_every
-        return every - self.iterations % every if every else self.experiment.config.iterations
+        every = self.plan.config.coordinator.lose_every
+        return every - self.iterations % every if every else self.plan.config.iterations
 
     def _is_fault_due(self) -> bool:
-        config = self.experiment.config
+        config = self.plan.config
         every = config.coordinator.lose_every
         return every > 0 and self.iterations % every == 0 and self.iterations < config.iterations
 
     def _remind(self) -> None:
-        if weight := self.experiment.config.judges.reminding:
-            network = self.experiment.model.generator
+        if weight := self.plan.config.judges.reminding:
+            network = self.plan.model.generator
             self._reminder = Reminder(network, self._row_1E[:, : network.size], weight)
 
     def _lose_worker(self) -> None:
@@ -574,7 +570,7 @@ class MdGanLockstep(Simulation):
     def _record_move(self, slot: int, sender: str, receiver: str) -> None:
         """Logs that discriminator number `slot` moved between two workers, and counts its bytes."""
         size = discriminator_bytes(self.parties, slot)
-        log = ExchangeLog(self.experiment.nodes, self.round, ("D",), size, "move")
+        log = ExchangeLog(self.plan.nodes, self.round, ("D",), size, "move")
         for node, body in log.moved(sender, receiver):
             self._record(body, node)
         self._sent("move", sender, receiver, 1, size)
@@ -587,7 +583,7 @@ class MdGanLockstep(Simulation):
             sizes[kind] += messages * size
 
     def _record_traffic(self) -> None:
-        for node in (COORDINATOR, *self.experiment.nodes):
+        for node in (COORDINATOR, *self.plan.nodes):
             sent, received = (self._tallies(node, way) for way in ("sent", "received"))
             if sent or received:
                 body = schema.Traffic(round=self.round, sent=sent, received=received)
@@ -603,17 +599,17 @@ class MdGanLockstep(Simulation):
         }
 
     def _checkpoints(self) -> Iterator[Checkpoint]:
-        size = self.experiment.model.generator.size
-        ema = self._generator if self.experiment.config.train.ema else None
+        size = self.plan.model.generator.size
+        ema = self._generator if self.plan.config.train.ema else None
         yield self._checkpoint(COORDINATOR, {"G": self._row_1E[0, :size]}, ema)
 
     def _save(self) -> None:
-        self._write_checkpoint(next(self._checkpoints()), self.experiment.model)
+        self._write_checkpoint(next(self._checkpoints()), self.plan.model)
         for panel in self._panels:
             for slot, vector_P in zip(panel.slots, panel.vectors(), strict=True):
                 checkpoint = self._checkpoint(self.places[slot], {"D": vector_P})
                 self._write_checkpoint(checkpoint, self.parties.model(slot))
-        for worker in set(self.experiment.nodes) - set(self.places.values()):
+        for worker in set(self.plan.nodes) - set(self.places.values()):
             # Its discriminator has moved on, or was lost.
             self.directory.checkpoint(worker).unlink(missing_ok=True)
         self.saved_iterations = self.iterations
@@ -664,7 +660,7 @@ class JointLockstep(MdGanLockstep):
         self._count_iterations(count)
 
     def _answered(self, feedback: dict[str, bytes]) -> None:
-        if not self.experiment.config.md.asynchronous:
+        if not self.plan.config.md.asynchronous:
             self._coordinator.learn(feedback)
             return
         for worker in self._arrivals.permutation([*feedback]).tolist():

@@ -17,10 +17,10 @@ from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.files import remove_parts, with_room
 from p2pgan.mixing.algorithms import SystemName
-from p2pgan.plan import resume
+from p2pgan.plan import start
 from p2pgan.plan.components import Clock
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import unheard
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.promise import recorded
 from p2pgan.plan.start import begin, first_record, versions
@@ -45,10 +45,10 @@ from p2pgan.system.signals import Interrupt, terminable
 from p2pgan.text.wording import count_text
 
 
-def _split(experiment: Experiment, *arguments: Any) -> Simulation:
-    if experiment.model.kind.is_joint:
-        return JointLockstep(experiment, *arguments)
-    return MdGanLockstep(experiment, *arguments)
+def _split(plan: LoadedPlan, *arguments: Any) -> Simulation:
+    if plan.model.kind.is_joint:
+        return JointLockstep(plan, *arguments)
+    return MdGanLockstep(plan, *arguments)
 
 
 ENGINES: Final[Mapping[SystemName, Callable[..., Simulation]]] = {
@@ -59,7 +59,7 @@ ENGINES: Final[Mapping[SystemName, Callable[..., Simulation]]] = {
 
 
 def simulate(
-    config: RunConfig | Experiment,
+    config: RunConfig | LoadedPlan,
     data_dir: Path,
     out: Path | RunDirectory | None,
     on_round: Callable[[Simulation], None],
@@ -112,39 +112,39 @@ class _Run:
     """When the timed checkpoints are due."""
 
     def __call__(
-        self, config: RunConfig | Experiment, data_dir: Path, out: Path | RunDirectory | None
+        self, config: RunConfig | LoadedPlan, data_dir: Path, out: Path | RunDirectory | None
     ) -> Finished:
         ranks = self.ranks
-        experiment, rank = ranks.everywhere(lambda: self._prepare(config, data_dir))
+        plan, rank = ranks.everywhere(lambda: self._prepare(config, data_dir))
         if not ranks.is_alone:
-            ranks.check_same(fingerprint(experiment))
+            ranks.check_same(fingerprint(plan))
         if isinstance(out, RunDirectory):
             directory = out
         else:
-            path = ranks.from_first(lambda: str(begin(experiment, out, experiment.overlay).path))
+            path = ranks.from_first(lambda: str(begin(plan, out, plan.overlay).path))
             directory = RunDirectory(Path(path))
         with ExitStack() as stack:
             ranks.from_first(lambda: stack.enter_context(exclusive(directory.path)) or "")
-            simulation = ENGINES[experiment.algorithm.system](
-                experiment, rank, directory, None, time.monotonic, self._after_round
+            simulation = ENGINES[plan.algorithm.system](
+                plan, rank, directory, None, time.monotonic, self._after_round
             )
             stack.callback(simulation.close)
-            if experiment.config.engine.resumable:
+            if plan.config.engine.resumable:
                 simulation.on_state = self._save_state
             self.simulation, has_new_settings = simulation, True
             if directory is out:
                 head = ranks.everywhere(lambda: self._restore(simulation))
                 simulation.repeated = ranks.everywhere(lambda: snapshot.repeated_steps(simulation))
-                resume.check_budget(experiment, directory, repeated=simulation.repeated)
+                start.check_budget(plan, directory, repeated=simulation.repeated)
                 has_new_settings = ranks.everywhere(
                     lambda: ranks.is_first and _rewind(simulation, head)
                 )
             if ranks.is_first:
                 name = directory.read_run_toml()[RUN_TABLE]["name"]
-                log = open_log(experiment, directory, name, self._elapsed_s)
+                log = open_log(plan, directory, name, self._elapsed_s)
                 simulation.records = stack.enter_context(log)
                 if has_new_settings:
-                    simulation.records.write(first_record(experiment))
+                    simulation.records.write(first_record(plan))
                 snapshot.book_next_round(simulation)
             with self.interrupt:  # a first interrupt must not break off the saving
                 try:
@@ -152,7 +152,7 @@ class _Run:
                 finally:
                     simulation.close()
                 if simulation.is_diverged and ranks.is_first:
-                    keep_before_divergence(experiment, directory)
+                    keep_before_divergence(plan, directory)
                 simulation.save("interrupted" if interrupted else "finished")
                 result = self._close(simulation, interrupted)
         is_stop_wanted = interrupted or self.is_agreed or self.interrupt.is_noted
@@ -171,7 +171,7 @@ class _Run:
         if simulation.records is None:
             list(pieces)  # sends them to the first process
             return
-        self.data_digest = self.data_digest or snapshot.data_digest(simulation.experiment)
+        self.data_digest = self.data_digest or snapshot.data_digest(simulation.plan)
         head = snapshot.Head(
             ranks=self.ranks.link.count,
             data=self.data_digest,
@@ -186,16 +186,16 @@ class _Run:
 
         It does not change the run directory.
         """
-        experiment, directory, link = simulation.experiment, simulation.directory, self.ranks.link
+        plan, directory, link = simulation.plan, simulation.directory, self.ranks.link
         engine = directory.read_run_toml().get("engine", {})
         saves_by_time = engine.get("resumable") and engine.get("checkpoint_s")
-        saved = (directory.state, directory.summary, *map(directory.checkpoint, experiment.nodes))
+        saved = (directory.state, directory.summary, *map(directory.checkpoint, plan.nodes))
         if saves_by_time and not any(path.exists() for path in saved):
             # The run ended before its first checkpoint, so it starts over.
             return snapshot.Head(ranks=link.count, data="", records=0, wall_s=0, samples=[])
-        with snapshot.opened(directory, experiment, link.rank, link.count) as (head, pieces):
+        with snapshot.opened(directory, plan, link.rank, link.count) as (head, pieces):
             simulation.restore(pieces)
-        is_longer = experiment.config.iterations > resume.stored_config(directory).iterations
+        is_longer = plan.config.iterations > start.stored_config(directory).iterations
         if simulation.patience.is_over and is_longer:
             raise ConfigError(
                 message=f"cannot extend a run that stopped after {simulation.patience.waited} "
@@ -223,11 +223,11 @@ class _Run:
         return f"every node's networks after {iterations} iterations or later are in {nodes}"
 
     def _prepare(
-        self, config: RunConfig | Experiment, data_dir: Path
-    ) -> tuple[Experiment, RankNodes]:
-        experiment = prepared(config, data_dir, "lockstep" if self.ranks.is_alone else "torchrun")
-        check_size(experiment)
-        return experiment, RankNodes(self.ranks, len(experiment.nodes))
+        self, config: RunConfig | LoadedPlan, data_dir: Path
+    ) -> tuple[LoadedPlan, RankNodes]:
+        plan = prepared(config, data_dir, "lockstep" if self.ranks.is_alone else "torchrun")
+        check_size(plan)
+        return plan, RankNodes(self.ranks, len(plan.nodes))
 
     def _play(self, simulation: Simulation) -> bool:
         """Runs all rounds; returns whether an interrupt cut them short."""
@@ -254,7 +254,7 @@ class _Run:
             raise KeyboardInterrupt
         if self.ranks.is_first and not simulation.patience.is_over:
             snapshot.book_next_round(simulation)
-        engine, now_s = simulation.experiment.config.engine, time.monotonic()
+        engine, now_s = simulation.plan.config.engine, time.monotonic()
         self.saves = self.saves or Chore(engine.checkpoint_s, SAVING_SHARE, self.began_s)
         is_due = self.saves.is_due(now_s)
         if engine.resumable and engine.checkpoint_s and self.ranks.agree(is_due):
@@ -266,7 +266,7 @@ class _Run:
         outcome = Outcome(
             rounds=simulation.round,
             iterations=simulation.iterations,
-            node_iterations=simulation.iterations * simulation.experiment.round_nodes,
+            node_iterations=simulation.iterations * simulation.plan.round_nodes,
             standing=simulation.standing(measured=not interrupted),
             last_step=simulation.last_step,
             messages=simulation.messages,
@@ -286,7 +286,7 @@ class _Run:
         def write() -> str:
             if simulation.records is not None:  # the verdict is read from the log
                 simulation.records.flush()
-            result = summary(simulation.directory, simulation.experiment, outcome)
+            result = summary(simulation.directory, simulation.plan, outcome)
             simulation._record(msgspec.convert(result["outcome"], RunOutcome))
             if simulation.records is not None:
                 simulation.records.flush()
@@ -302,9 +302,9 @@ def _early_ends(simulation: Simulation) -> Iterator[str]:
     if simulation.is_diverged:
         iterations = count_text(simulation.iterations, "iteration")
         yield f"stopped after {iterations}, because no generator is finite"
-    if simulation.patience.is_over and simulation.round < simulation.experiment.rounds:
+    if simulation.patience.is_over and simulation.round < simulation.plan.rounds:
         waited = count_text(simulation.patience.waited, "score")
-        title = titles_of(simulation.experiment.scorer_name)["fid"]
+        title = titles_of(simulation.plan.scorer_name)["fid"]
         yield f"ended early: {waited} without a lower mean {title}"
 
 
@@ -324,14 +324,14 @@ def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
     remove_parts(directory.path)
     for name in {*snapshot.sample_files(directory)} - {*head.samples}:
         (directory.path / name).unlink()
-    recorded(simulation.experiment, None, directory)
-    keys = (*resume.KEYS, "score.patience", "engine.checkpoint_every", "engine.checkpoint_s")
-    return resume.store(simulation.experiment.config, directory, keys) or not head.records
+    recorded(simulation.plan, None, directory)
+    keys = (*start.KEYS, "score.patience", "engine.checkpoint_every", "engine.checkpoint_s")
+    return start.store(simulation.plan.config, directory, keys) or not head.records
 
 
 def prepared(
-    config: RunConfig | Experiment, data_dir: Path, clock: Clock = "lockstep", say: Say = unheard
-) -> Experiment:
+    config: RunConfig | LoadedPlan, data_dir: Path, clock: Clock = "lockstep", say: Say = unheard
+) -> LoadedPlan:
     """Loads the data and builds the overlay and model for a synchronous simulation of `config`.
 
     A plan is returned as it is.
@@ -339,36 +339,36 @@ def prepared(
     Raises:
         P2PGanError: if the configuration cannot be simulated in synchronous rounds.
     """
-    if isinstance(config, Experiment):
+    if isinstance(config, LoadedPlan):
         return config
-    experiment = prepare_all(config, data_dir, say, clock)
-    _check_draw(experiment)
-    check_own_draw(experiment)
-    return experiment
+    plan = prepare_all(config, data_dir, say, clock)
+    _check_draw(plan)
+    check_own_draw(plan)
+    return plan
 
 
-def fingerprint(experiment: Experiment) -> str:
+def fingerprint(plan: LoadedPlan) -> str:
     """Hashes the settings, overlay, data and library versions, which all processes must share."""
-    config, overlay = experiment.config, experiment.overlay
+    config, overlay = plan.config, plan.overlay
     common = msgspec.structs.replace(
         config,
         overlay="",  # may be a local path; the edges count
         engine=msgspec.structs.replace(config.engine, threads=None, block_nodes=None),
     )
-    parts = (common, overlay.nodes, snapshot.data_digest(experiment), versions())
+    parts = (common, overlay.nodes, snapshot.data_digest(plan), versions())
     return hashlib.blake2b(msgspec.json.encode(parts, enc_hook=str), digest_size=16).hexdigest()
 
 
 def _is_whole(simulation: Simulation) -> bool:
     """Returns whether all rounds are done and no final measurement, vote or averaging follows."""
-    experiment = simulation.experiment
-    more = experiment.config.score.final_samples or experiment.config.final != "none"
-    return simulation.round == experiment.rounds and not more
+    plan = simulation.plan
+    more = plan.config.score.final_samples or plan.config.final != "none"
+    return simulation.round == plan.rounds and not more
 
 
-def _check_draw(experiment: Experiment) -> None:
+def _check_draw(plan: LoadedPlan) -> None:
     """Chooses receivers once as a test, to reject an unsuitable overlay before writing files."""
-    if experiment.algorithm.reads("exchange.draw") or experiment.config.final != "none":
-        draw = experiment.algorithm.draw(experiment.config.exchange, lockstep=True)
-        rng = stream(experiment.config.seed, EVERYONE, "draws")
-        draw(experiment.overlay.neighbor_indices(), rng)
+    if plan.algorithm.reads("exchange.draw") or plan.config.final != "none":
+        draw = plan.algorithm.draw(plan.config.exchange, lockstep=True)
+        rng = stream(plan.config.seed, EVERYONE, "draws")
+        draw(plan.overlay.neighbor_indices(), rng)

@@ -16,7 +16,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.config.uncertainty import as_numbers, of_numbers
+from p2pgan.config.scorers import as_numbers, of_numbers
 from p2pgan.devices import wait_for
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.model import Model
@@ -24,8 +24,8 @@ from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.mixing.averaging import consensus_of
-from p2pgan.plan import resume
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan import start
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.reading import has_secrets
 from p2pgan.plan.scoring import as_logged, scores_record
 from p2pgan.plan.start import attacks
@@ -50,7 +50,7 @@ class Simulation(ABC):
     `run` trains to the end and may be interrupted; `save` then stores the current networks.
     """
 
-    experiment: Experiment
+    plan: LoadedPlan
     rank: RankNodes
     """The nodes of this process."""
     directory: RunDirectory
@@ -95,7 +95,7 @@ class Simulation(ABC):
     """Called between two rounds when `state` should be saved."""
 
     def __post_init__(self) -> None:
-        self.patience = Patience(self.experiment.config.score.patience)
+        self.patience = Patience(self.plan.config.score.patience)
         self._is_resumed = self.is_diverged = False
 
     def state(self) -> Iterator[bytes]:
@@ -106,12 +106,12 @@ class Simulation(ABC):
 
     def restore(self, pieces: Iterator[bytes]) -> None:
         """Loads the byte strings that `state` yielded, so that the run continues from there."""
-        counts, kinds, costs, patience = unpacked(next(pieces), self.experiment.device)
+        counts, kinds, costs, patience = unpacked(next(pieces), self.plan.device)
         self.round, self.iterations, self.messages, self.bytes_total = counts
         self.kinds, self.costs = msgspec.convert(kinds, dict[str, schema.Tally]), Costs(**costs)
         restored(self.patience, patience)
         scores, self.scored_round, self.distances, self.recognition = unpacked(
-            next(pieces), self.experiment.device
+            next(pieces), self.plan.device
         )
         self.scores = msgspec.convert(scores, list[Scores])
         self._is_resumed = True
@@ -123,24 +123,24 @@ class Simulation(ABC):
             if not self._is_resumed:
                 for node in self._nodes():
                     self._record(schema.NodeStarted(), node)
-                    if node in self.experiment.attackers:
-                        self._record(attacks(self.experiment.config), node)
+                    if node in self.plan.attackers:
+                        self._record(attacks(self.plan.config), node)
             self._flush()  # a first round may be long
-        while self.round < self.experiment.rounds and not self.patience.is_over:
-            if self.round == self.experiment.rounds - 1:
+        while self.round < self.plan.rounds and not self.patience.is_over:
+            if self.round == self.plan.rounds - 1:
                 self.offer_state()
             self._play_round()
-            if has_secrets(self.experiment.config) and self.experiment.price.is_once:
+            if has_secrets(self.plan.config) and self.plan.price.is_once:
                 self._save()  # before anything shows them, so that a restart draws no new noise
             if self._has_diverged():  # the last checkpoint and the best networks stay as they are
                 self.score()
                 return self.on_round(self)
-            if self.experiment.is_scored(self.round):
+            if self.plan.is_scored(self.round):
                 self.score()
             if self.scored_round == self.round and self.scores:
                 self._keep_best()
                 fids = [one.fid for one in self.scores]
-                if self.experiment.model.kind.is_site_model:  # the sound sites go on alone
+                if self.plan.model.kind.is_site_model:  # the sound sites go on alone
                     fids = [*filter(math.isfinite, fids)] or fids
                 self.patience.note(spread(fids).mean)
             with self._timed("log_s"):
@@ -152,17 +152,17 @@ class Simulation(ABC):
             self.on_round(self)
         if self.patience.is_over and self.scored_round != self.round:  # resumed with lower limit
             self.score()
-        if self.experiment.config.final == "none" and self._unite():
+        if self.plan.config.final == "none" and self._unite():
             self.score()
-        if self.experiment.config.score.final_samples:
+        if self.plan.config.score.final_samples:
             self.measure()
-        if self.experiment.config.final != "none":
+        if self.plan.config.final != "none":
             self._take_last_step()
         return None
 
     def checkpoint(self) -> None:
         """Saves the networks, and the state to resume from, between two rounds."""
-        if self.round < self.experiment.rounds and not (self.last_rounds or self.is_diverged):
+        if self.round < self.plan.rounds and not (self.last_rounds or self.is_diverged):
             self.offer_state()  # first, so that saved networks always have a state to resume
             with self._timed("log_s"):
                 self._save()
@@ -193,12 +193,12 @@ class Simulation(ABC):
         makes the last round a shorter one.
         """
         assert rounds > self.round
-        old = self.experiment
+        old = self.plan
         total = iterations or rounds * old.exchange_every
         config = msgspec.structs.replace(old.config, iterations=total)
-        self.experiment = replace(old, config=config)
-        vars(self.experiment)["scoring"] = old.scoring  # it keeps the statistics of real images
-        resume.store(config, self.directory, ["iterations"])
+        self.plan = replace(old, config=config)
+        vars(self.plan)["scoring"] = old.scoring  # it keeps the statistics of real images
+        start.store(config, self.directory, ["iterations"])
 
     @property
     @abstractmethod
@@ -212,19 +212,19 @@ class Simulation(ABC):
         others (it may be shorter, for example), so a run that is extended later resumes from before
         it.
         """
-        if self.round < self.experiment.rounds and not (self.last_rounds or self.is_diverged):
+        if self.round < self.plan.rounds and not (self.last_rounds or self.is_diverged):
             with self._timed("log_s"):
                 self.on_state(self)
 
     def _keep_best(self) -> None:
         """Saves a "best" checkpoint for every node whose latest FID is its lowest so far."""
-        experiment = self.experiment
-        scored = [node for node in experiment.generators if node not in experiment.attackers]
+        plan = self.plan
+        scored = [node for node in plan.generators if node not in plan.attackers]
         fids = {node: scores.fid for node, scores in zip(scored, self.scores, strict=True)}
         with self._timed("log_s"):
             for networks in self._checkpoints():
                 last = self.directory.checkpoint(networks.node)
-                keep_if_best(experiment, last, networks, fids.get(networks.node))
+                keep_if_best(plan, last, networks, fids.get(networks.node))
 
     def _checkpoints(self) -> Iterator[Checkpoint]:
         """Yields a checkpoint for every node with a generator; only process 0 gets any."""
@@ -294,7 +294,7 @@ class Simulation(ABC):
 
         The result is `None` unless the nodes share statistics of their test images.
         """
-        shared = self.experiment.scoring.shared_reference
+        shared = self.plan.scoring.shared_reference
         if shared is None or scores.fid_all is None:
             return None
         return OfAll(scores.fid_all, shared.nodes, shared.real.samples)
@@ -302,22 +302,22 @@ class Simulation(ABC):
     @property
     def epsilon(self) -> float | None:
         """The largest privacy budget that a node has spent; `None` without privacy."""
-        spent = [self._epsilon(node) for node in self.experiment.generators]
+        spent = [self._epsilon(node) for node in self.plan.generators]
         return max((epsilon for epsilon in spent if epsilon is not None), default=None)
 
     def _is_saved_now(self) -> bool:
         """Returns whether a checkpoint is due after this round. `save` handles the last round."""
-        every = self.experiment.config.engine.checkpoint_every
-        return every > 0 and self.round % every == 0 and self.round < self.experiment.rounds
+        every = self.plan.config.engine.checkpoint_every
+        return every > 0 and self.round % every == 0 and self.round < self.plan.rounds
 
     def _score_generator(self, vector_P: Tensor, node: str) -> Scores:
-        plan, shared = self.experiment, self.experiment.scoring.shared_reference
+        plan, shared = self.plan, self.plan.scoring.shared_reference
         is_result = self.round >= plan.rounds if plan.system.hubs else self.last_rounds > 0
         return scores_for_log(plan, vector_P, node, shared, is_result=is_result)
 
     def _of_all_ranks(self, own: Sequence[Scores]) -> dict[str, Scores]:
         """Returns the scores of every honest node, given those of this process's nodes."""
-        plan = self.experiment
+        plan = self.plan
         figures = [
             [
                 one.fid,
@@ -363,18 +363,18 @@ class Simulation(ABC):
 
     def _compare_sites(self) -> None:
         """Logs whether the sites' images disagree, by the first generator."""
-        if self.records is None or not self.experiment.model.sites:
+        if self.records is None or not self.plan.model.sites:
             return
         with self._timed("score_s"):
-            if compared := sites_compared(self.experiment, self.generator, self.iterations):
-                self._record(compared, self.experiment.generators[0])
+            if compared := sites_compared(self.plan, self.generator, self.iterations):
+                self._record(compared, self.plan.generators[0])
                 warn_of(compared, self.directory)
 
     def _record_scores(self, scores: Mapping[str, Scores]) -> None:
         """Logs each node's scores, and how far the nodes' weights are from their mean."""
-        final = self.experiment.config.final
+        final = self.plan.config.final
         after = final if self.last_rounds and final != "none" else None
-        shared, round_ = self.experiment.scoring.shared_reference, self._log_round
+        shared, round_ = self.plan.scoring.shared_reference, self._log_round
         for node, own in scores.items():
             body = scores_record(
                 own,
@@ -384,10 +384,8 @@ class Simulation(ABC):
                 epsilon=self._epsilon(node),
                 after=after,
             )
-            self._record(as_logged(body, self.experiment), node)
-        self._record(
-            consensus_record(self.experiment.honest, self.distances, round_, self.iterations)
-        )
+            self._record(as_logged(body, self.plan), node)
+        self._record(consensus_record(self.plan.honest, self.distances, round_, self.iterations))
 
     def _save_samples(self, generators: Mapping[str, Tensor]) -> None:
         """Saves sample images from `generators` (flattened weights by node), in process 0 only."""
@@ -396,7 +394,7 @@ class Simulation(ABC):
         with self._timed("score_s"):
             for node, vector_P in generators.items():
                 saved = save_node_samples(
-                    self.experiment, self.directory, node, vector_P, self.iterations
+                    self.plan, self.directory, node, vector_P, self.iterations
                 )
                 if saved is not None:
                     self._record(saved, node)
@@ -418,7 +416,7 @@ class Simulation(ABC):
         """Returns the privacy budget that a node has spent; `None` without privacy."""
 
     def _record_recognition(self) -> None:
-        samples = self.experiment.config.score.samples
+        samples = self.plan.config.score.samples
         for node, classes in self.recognition.items():
             body = schema.Recognition(
                 iterations=self.iterations, samples=samples, classes=list(classes)
@@ -452,7 +450,7 @@ class Simulation(ABC):
         is_busy = part in ("train_s", "exchange_s")
         start_s, used_s = self.time_s(), processor_s() if is_busy else 0.0
         yield
-        wait_for(self.experiment.device)  # queued GPU work belongs to this part
+        wait_for(self.plan.device)  # queued GPU work belongs to this part
         parts = asdict(self.costs)
         parts["processor_s"] += processor_s() - used_s if is_busy else 0.0
         self.costs = Costs(**parts | {part: parts[part] + self.time_s() - start_s})

@@ -16,7 +16,7 @@ import numpy as np
 
 from p2pgan.errors import CheckpointError
 from p2pgan.files import made_whole, write_atomic
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.reading import has_secrets
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -40,11 +40,11 @@ class Head(msgspec.Struct, frozen=True, kw_only=True):
     """The result of `sample_files` at the time of the snapshot."""
 
 
-def data_digest(experiment: Experiment) -> str:
+def data_digest(plan: LoadedPlan) -> str:
     """Returns a digest of the training images, the shards and the overlay."""
-    digest = hashlib.sha256(repr(experiment.overlay.neighbor_indices()).encode())
-    data = experiment.dataset
-    for array in (*experiment.shards.values(), data.images, data.labels):
+    digest = hashlib.sha256(repr(plan.overlay.neighbor_indices()).encode())
+    data = plan.dataset
+    for array in (*plan.shards.values(), data.images, data.labels):
         digest.update(np.ascontiguousarray(array).data)
     return digest.hexdigest()
 
@@ -68,7 +68,7 @@ def write(directory: RunDirectory, head: Head, pieces: Iterable[tuple[str, bytes
 
 @contextmanager
 def opened(
-    directory: RunDirectory, experiment: Experiment, rank: int, ranks: int
+    directory: RunDirectory, plan: LoadedPlan, rank: int, ranks: int
 ) -> Iterator[tuple[Head, Iterator[bytes]]]:
     """Opens a simulation's saved state; yields its metadata and one process's byte strings.
 
@@ -94,8 +94,8 @@ def opened(
             if head.ranks != ranks:
                 message = f"cannot resume with {ranks} process(es): the run used {head.ranks}"
                 raise CheckpointError(message=message, at=at, hint="start as many as the run used")
-            is_same = head.data == data_digest(experiment)
-            if not (is_same or resumes_with_any_split(directory, experiment)):
+            is_same = head.data == data_digest(plan)
+            if not (is_same or resumes_with_any_split(directory, plan)):
                 message = (
                     "cannot resume: the images, their split among nodes or the overlay changed"
                     + other_cause(directory)
@@ -127,7 +127,7 @@ _NAME: Final = "private-steps.json"
 
 def book_next_round(simulation: Simulation) -> None:
     """Records the next round's steps before they run. Raises `CheckpointError` if that fails."""
-    plan = simulation.experiment
+    plan = simulation.plan
     if has_secrets(plan.config) and not plan.price.is_once:
         steps = min(simulation.iterations + plan.exchange_every, plan.config.iterations)
         content = msgspec.json.encode(simulation.repeated + steps)

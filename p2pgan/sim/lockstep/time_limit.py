@@ -27,7 +27,7 @@ class ProcessorLimit:
 
     def after_round(self, simulation: Simulation) -> None:
         done = simulation.iterations
-        left = simulation.experiment.config.iterations - done
+        left = simulation.plan.config.iterations - done
         if not self._limit.is_set or left <= 0:
             return
         busy_s, left_s = self._times_s(simulation)
@@ -38,7 +38,7 @@ class ProcessorLimit:
             fitting = max(1, round(left_s * (done - before) / (busy_s - before_s)))
             if abs(fitting - left) > _SLACK * left:
                 total = done + fitting
-                simulation.replan(-(-total // simulation.experiment.exchange_every), total)
+                simulation.replan(-(-total // simulation.plan.exchange_every), total)
 
     def _times_s(self, simulation: Simulation) -> tuple[float, float]:
         """Returns the seconds that the iterations have taken, and those left for more."""
@@ -59,8 +59,8 @@ class WallLimit(ProcessorLimit):
 
     def _times_s(self, simulation: Simulation) -> tuple[float, float]:
         if self._scores_s is None:
-            experiment = simulation.experiment
-            self._score_s = sample_s(experiment) * experiment.config.score.samples
+            plan = simulation.plan
+            self._score_s = sample_s(plan) * plan.config.score.samples
         else:
             self._score_s = simulation.costs.score_s - self._scores_s or self._score_s
         self._scores_s = simulation.costs.score_s

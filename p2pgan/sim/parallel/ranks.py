@@ -117,7 +117,7 @@ class Ranks:
         return self.texts(self.everywhere(action if self.is_first else str))[0]
 
     def check_same(self, text: str) -> None:
-        """Checks that all ranks pass the same text, so that they run the same experiment.
+        """Checks that all ranks pass the same text, so that they run the same plan.
 
         Raises:
             ConfigError: at every rank, if their texts are not all the same.
@@ -322,7 +322,7 @@ def _cause(error: Exception, timeout_s: float) -> str:
 
 # Collective operations on the nodes of all ranks: mix, fetch, gather and collect.
 #
-# Every rank owns a contiguous range of node indices. All ranks prepare the same experiment and draw
+# Every rank owns a contiguous range of node indices. All ranks prepare the same plan and draw
 # the same arrivals, so each knows which vectors the others need.
 #
 # Shape letters: N nodes, O nodes of one rank, P parameters, C some of these, U distinct rows of `W`

@@ -31,7 +31,7 @@ from p2pgan.gan.hardware import even, workers
 from p2pgan.gan.layers import Layer
 from p2pgan.gan.losses import loss
 from p2pgan.gan.tasks import Losses
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.system.signals import ENDING
 from p2pgan.temporary import exit_at_once
 from p2pgan.types import NETS, Net
@@ -56,23 +56,23 @@ An order's argument follows as a second message.
 """
 
 
-def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPool":
+def trainees(plan: LoadedPlan, nodes: Sequence[str]) -> "Cohort | WorkerPool":
     """Returns the object that trains the networks of `nodes`.
 
     That is a `Cohort`, which trains them in this process, or a `WorkerPool` if several processes
     are faster.
     """
-    count = workers(experiment.model, len(nodes), experiment.machine)
-    layers = (layer for net in experiment.model.networks.values() for layer in net.layers)
-    needs_autograd = loss(experiment.config.train.loss).needs_autograd or any(
+    count = workers(plan.model, len(nodes), plan.machine)
+    layers = (layer for net in plan.model.networks.values() for layer in net.layers)
+    needs_autograd = loss(plan.config.train.loss).needs_autograd or any(
         type(layer).vjp is Layer.vjp for layer in layers
     )
     # Autograd then refuses to run in a fork.
     if needs_autograd and torch.accelerator.device_count():
         count = 1
     if count == 1 or not sys.platform.startswith("linux"):
-        return experiment.cohort(nodes)
-    return WorkerPool(experiment, nodes, count)
+        return plan.cohort(nodes)
+    return WorkerPool(plan, nodes, count)
 
 
 class WorkerPool:
@@ -82,9 +82,9 @@ class WorkerPool:
     `KeyboardInterrupt`, ends all these processes.
     """
 
-    def __init__(self, experiment: Experiment, nodes: Sequence[str], count: int) -> None:
-        rows = _shared(experiment.initial_rows(1), len(nodes))
-        parts = RowViews.of(experiment.model, experiment.config.train, rows)
+    def __init__(self, plan: LoadedPlan, nodes: Sequence[str], count: int) -> None:
+        rows = _shared(plan.initial_rows(1), len(nodes))
+        parts = RowViews.of(plan.model, plan.config.train, rows)
         self.vectors, self.exchanged, self.scored, self.corrections, self.anchors = parts
         self._workers: list[multiprocessing.process.BaseProcess] = []
         self._channels: list[Connection] = []
@@ -92,7 +92,7 @@ class WorkerPool:
         self._ranges = even(len(nodes), count)
         for owned in self._ranges:
             own = {net: matrix[owned.start : owned.stop] for net, matrix in rows.items()}
-            self._start(experiment, [nodes[index] for index in owned], own)
+            self._start(plan, [nodes[index] for index in owned], own)
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
         assert iterations >= 1
@@ -162,10 +162,10 @@ class WorkerPool:
         self._workers, self._channels = [], []
         atexit.unregister(self.close)
 
-    def _start(self, experiment: Experiment, nodes: Sequence[str], rows: dict[Net, Tensor]) -> None:
+    def _start(self, plan: LoadedPlan, nodes: Sequence[str], rows: dict[Net, Tensor]) -> None:
         context = multiprocessing.get_context("fork")
         ours, theirs = context.Pipe()
-        arguments = (experiment, nodes, rows, theirs, [*self._channels, ours])
+        arguments = (plan, nodes, rows, theirs, [*self._channels, ours])
         worker = context.Process(target=_work, args=arguments, name="p2pgan-worker", daemon=True)
         with warnings.catch_warnings():
             # Python 3.12+ warns about forking with threads; the module docstring says why it is
@@ -237,7 +237,7 @@ def _shared(initial: dict[Net, Tensor], nodes: int) -> dict[Net, Tensor]:
 
 
 def _work(
-    experiment: Experiment,
+    plan: LoadedPlan,
     nodes: Sequence[str],
     rows: dict[Net, Tensor],
     channel: Connection,
@@ -256,7 +256,7 @@ def _work(
     threading.Thread(target=_end_with_parent, daemon=True).start()
     try:
         torch.set_num_threads(1)
-        cohort = experiment.cohort(nodes, threads=1, rows=rows)
+        cohort = plan.cohort(nodes, threads=1, rows=rows)
         while True:
             iterations, *trained = np.frombuffer(channel.recv_bytes(), np.int64).tolist()
             channel.send_bytes(DONE + _obey(cohort, iterations, trained, channel))

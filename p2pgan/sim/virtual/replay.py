@@ -13,11 +13,11 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, config_from, read_settings
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.node.saving import RELEASED, ledger_beside
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.guarantee import read_ledger
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.reading import has_secrets
-from p2pgan.plan.resume import check_budget
+from p2pgan.plan.start import check_budget
 from p2pgan.record.parts import Lines
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import exclusive
@@ -31,7 +31,7 @@ ASIDE: Final = ".resumed"
 
 
 def resume(
-    config: RunConfig | RunPlan,
+    config: RunConfig | Plan,
     data_dir: Path,
     directory: RunDirectory,
     on_progress: Callable[[Progress], None] = lambda progress: None,
@@ -69,7 +69,7 @@ def resume(
     return Finished(directory=directory, summary=new)
 
 
-def _released(plan: RunPlan, directory: RunDirectory) -> list[Path]:
+def _released(plan: Plan, directory: RunDirectory) -> list[Path]:
     """Returns the files with which a private run can be played again without new noise.
 
     On public images the seed draws the noise, so the run repeats itself. Noisy statistics that are
@@ -78,7 +78,7 @@ def _released(plan: RunPlan, directory: RunDirectory) -> list[Path]:
     Raises:
         ConfigError: if a node has trained by DP-SGD on private images.
     """
-    if not (isinstance(plan, Experiment) and has_secrets(plan.config)):
+    if not (isinstance(plan, LoadedPlan) and has_secrets(plan.config)):
         return []
     ledgers = [ledger_beside(directory.checkpoint(node)) for node in plan.nodes]
     spent = [path for path in ledgers if read_ledger(path)]

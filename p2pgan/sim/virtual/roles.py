@@ -12,7 +12,7 @@ from p2pgan.node.roles import assemble
 from p2pgan.node.saving import NodePlace, Resumption
 from p2pgan.node.work.gossip import CohortWork, Row
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.protocol.settings import NodeSettings, PeerSettings
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.seeds import stream
@@ -42,17 +42,17 @@ class CohortNodes:
 
     def __init__(
         self,
-        design: RunPlan,
+        plan: Plan,
         cohort: Trainees,
         directory: RunDirectory,
         run: str,
         *,
         starts_connected: bool = False,
     ) -> None:
-        self._first_routes = first_routes(design.nodes) if starts_connected else None
-        self._plan, self._directory, self._run = design, directory, run
-        self._rows = {node: Row(cohort, index) for index, node in enumerate(design.nodes)}
-        self._members = _known_members(design)
+        self._first_routes = first_routes(plan.nodes) if starts_connected else None
+        self._plan, self._directory, self._run = plan, directory, run
+        self._rows = {node: Row(cohort, index) for index, node in enumerate(plan.nodes)}
+        self._members = _known_members(plan)
         self._initial: dict[str, Resumption] = {}
 
     def role(self, node: str, boot: str, write: Write) -> Role:
@@ -77,7 +77,7 @@ class CohortNodes:
         return role
 
 
-def _known_members(plan: RunPlan) -> KnownMembers | None:
+def _known_members(plan: Plan) -> KnownMembers | None:
     """Returns the initial member list that all peers share; `None` if failure detection is off."""
     config = plan.config.membership
     if timing_of(config, "off") is None:
@@ -104,17 +104,15 @@ class CoordinatedNodes:
     A worker that restarts begins anew; the coordinator resumes from its checkpoint.
     """
 
-    def __init__(
-        self, experiment: RunPlan, overlay: Overlay, directory: RunDirectory, run: str
-    ) -> None:
-        self._experiment, self._overlay = experiment, overlay
+    def __init__(self, plan: Plan, overlay: Overlay, directory: RunDirectory, run: str) -> None:
+        self._plan, self._overlay = plan, overlay
         self._directory, self._run = directory, run
 
     def role(self, node: str, boot: str, write: Write) -> Role:
         path = self._directory.checkpoint(node)
         resumes = node == COORDINATOR and path.is_file()
-        saved = Resumption.read(path, self._experiment.model) if resumes else None
+        saved = Resumption.read(path, self._plan.model) if resumes else None
         place = NodePlace(
             node=node, run=self._run, checkpoint=path, boot=boot, resumption=saved, write=write
         )
-        return Role.of(assemble(self._experiment, self._overlay, place))
+        return Role.of(assemble(self._plan, self._overlay, place))

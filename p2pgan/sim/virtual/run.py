@@ -27,9 +27,9 @@ from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import write_checkpoint
 from p2pgan.node.work.gossip import recognition_of
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.images import unheard
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.scoring import spread_out
 from p2pgan.plan.start import attacks, begin, first_record
@@ -95,7 +95,7 @@ class Progress:
 
 
 def simulate(
-    config: RunConfig | RunPlan,
+    config: RunConfig | Plan,
     data_dir: Path,
     out: Path | None,
     on_progress: Callable[[Progress], None] = lambda progress: None,
@@ -116,17 +116,17 @@ def simulate(
 
 
 def new_run(
-    config: RunConfig | RunPlan, data_dir: Path, out: Path | None, name: str | None
+    config: RunConfig | Plan, data_dir: Path, out: Path | None, name: str | None
 ) -> "VirtualRun":
     """Makes the run directory, and a simulation in which no node has started yet."""
     start_s = time.monotonic()
-    design = prepared(config, data_dir)
-    overlay = whole_overlay(design)
-    physics = physics_of(design, overlay)
+    plan = prepared(config, data_dir)
+    overlay = whole_overlay(plan)
+    physics = physics_of(plan, overlay)
     named = {} if name is None else {"name": name}
-    directory = begin(design, out, overlay, clock="virtual", **named)
+    directory = begin(plan, out, overlay, clock="virtual", **named)
     return VirtualRun(
-        design=design,
+        plan=plan,
         overlay=overlay,
         physics=physics,
         directory=directory,
@@ -140,20 +140,20 @@ def run_to_end(
     run: "VirtualRun", on_progress: Callable[[Progress], None], on_interrupt: Callable[[], None]
 ) -> Finished:
     """Plays a new run, and writes its log and its summary."""
-    design, directory = run.design, run.directory
-    records = run.records = open_log(design, directory, run.name, lambda: run.world.timeline.now)
+    plan, directory = run.plan, run.directory
+    records = run.records = open_log(plan, directory, run.name, lambda: run.world.timeline.now)
     try:
         with (
             exclusive(directory.path),
             records,
             Interrupt(on_interrupt) as interrupt,
-            rare_collections(design),
+            rare_collections(plan),
         ):
-            records.write(first_record(design, "virtual"))
+            records.write(first_record(plan, "virtual"))
             is_interrupted = run.play(interrupt, on_progress)
             records.flush()
             summary = sum_up(
-                design,
+                plan,
                 directory,
                 wall_s=time.monotonic() - run.start_s,
                 interrupted=is_interrupted,
@@ -167,7 +167,7 @@ def run_to_end(
     return Finished(directory=directory, summary=summary)
 
 
-def prepared(config: RunConfig | RunPlan, data_dir: Path, say: Say = unheard) -> RunPlan:
+def prepared(config: RunConfig | Plan, data_dir: Path, say: Say = unheard) -> Plan:
     """Prepares `config` for a discrete-event simulation, expanding `virtual.preset` into settings.
 
     A plan is returned as it is.
@@ -175,9 +175,9 @@ def prepared(config: RunConfig | RunPlan, data_dir: Path, say: Say = unheard) ->
     Raises:
         P2PGanError: if it cannot run in virtual time.
     """
-    if isinstance(config, RunPlan):
+    if isinstance(config, Plan):
         return config
-    plan: RunPlan
+    plan: Plan
     if config.virtual.train != "networks":
         plan = stand_in(config)
     else:
@@ -204,7 +204,7 @@ def prepared(config: RunConfig | RunPlan, data_dir: Path, say: Say = unheard) ->
     return replace(plan, config=msgspec.structs.replace(plan.config, virtual=virtual))
 
 
-def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
+def physics_of(plan: Plan, overlay: Overlay) -> Physics:
     """Builds a run's simulated environment: machine speeds, network links and planned faults.
 
     `overlay` must include the coordinator, if there is one.
@@ -212,12 +212,12 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
     Raises:
         ConfigError, OverlayError: for a bad scenario, file of speeds or sessions, or edge.
     """
-    config, seed, names = design.config.virtual, design.config.seed, overlay.nodes
-    round_s = design.exchange_every * config.iteration_s
+    config, seed, names = plan.config.virtual, plan.config.seed, overlay.nodes
+    round_s = plan.exchange_every * config.iteration_s
     machines = speeds(config, names, stream(seed, EVERYONE, "machines"), overlay)
     each_s = iterations_s(config, machines)
-    random = outages(config, names, horizon_s(design, each_s), each_s, seed)
-    beside = design.system.coordinator_beside() if config.scenario else None
+    random = outages(config, names, horizon_s(plan, each_s), each_s, seed)
+    beside = plan.system.coordinator_beside() if config.scenario else None
     planned = planned_outages(config.scenario, overlay, beside)
     faults = sorted([*random, *planned], key=lambda outage: outage.from_s)
     links = Links(config, overlay, seed=seed, round_s=round_s)
@@ -226,14 +226,14 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
         links=links,
         outages=faults,
         iteration_s=each_s,
-        chunk_bytes=design.config.daemon.chunk_bytes,
+        chunk_bytes=plan.config.daemon.chunk_bytes,
         rng=stream(seed, EVERYONE, "network"),
-        forgets=has_views(design),
-        starts_connected=is_calm_start and _has_idle_handshakes(design),
+        forgets=has_views(plan),
+        starts_connected=is_calm_start and _has_idle_handshakes(plan),
     )
 
 
-def _has_idle_handshakes(plan: RunPlan) -> bool:
+def _has_idle_handshakes(plan: Plan) -> bool:
     """Returns whether the overlay is large and complete, and its handshakes start nothing else."""
     nodes, has_members = len(plan.nodes), timing_of(plan.config.membership, "off") is not None
     if nodes <= FEW_NODES or plan.system.hubs or has_members or plan.sums_bytes:
@@ -241,18 +241,18 @@ def _has_idle_handshakes(plan: RunPlan) -> bool:
     return all(len(neighbors_of(plan, plan.overlay, node)) == nodes - 1 for node in plan.nodes)
 
 
-def horizon_s(design: RunPlan, iteration_s: Mapping[str, float]) -> float:
+def horizon_s(plan: Plan, iteration_s: Mapping[str, float]) -> float:
     """Returns the simulated time at which a run is expected to end.
 
     Without a limit of time, it is the time that the slowest node needs for all iterations, given
     each node's seconds per iteration in `iteration_s`.
     """
-    if (limit_s := _limit_s(design)) < math.inf:
+    if (limit_s := _limit_s(plan)) < math.inf:
         return limit_s
-    return design.config.iterations * max(iteration_s.values())
+    return plan.config.iterations * max(iteration_s.values())
 
 
-def _limit_s(plan: RunPlan) -> float:
+def _limit_s(plan: Plan) -> float:
     """Returns the earlier of `minutes` and `virtual.duration_s`; infinite if neither is set."""
     return min(plan.limit_s, plan.config.virtual.duration_s or math.inf)
 
@@ -261,7 +261,7 @@ def _limit_s(plan: RunPlan) -> float:
 class VirtualRun:
     """A discrete-event simulation of a run: its nodes, invariant checks, scoring and log."""
 
-    design: RunPlan
+    plan: Plan
     overlay: Overlay
     """The overlay, including the coordinator if there is one."""
     physics: Physics
@@ -278,17 +278,17 @@ class VirtualRun:
     """Outages that have begun, by kind."""
 
     def __post_init__(self) -> None:
-        design = self.design
+        plan = self.plan
         cohort, factory = self._node_factory()
         self._cohort = cohort
         # Under a time limit, a coordinator may cut a worker's round at any moment.
-        is_uncertain = design.algorithm.has_coordinator and design.config.minutes
+        is_uncertain = plan.algorithm.has_coordinator and plan.config.minutes
         self._trainings = TrainingQueue(
             one_by_one if cohort is None else together(cohort),
-            -math.inf if is_uncertain else _limit_s(design),
+            -math.inf if is_uncertain else _limit_s(plan),
         )
         self.world = World(
-            {node: neighbors_of(design, self.overlay, node) for node in self.overlay.nodes},
+            {node: neighbors_of(plan, self.overlay, node) for node in self.overlay.nodes},
             factory,
             self.physics,
             self._trainings,
@@ -303,7 +303,7 @@ class VirtualRun:
         self.trace = Trace()
         self.watchers: list[Watch] = [self.trace.add]
         """Called in this order with every step of every state machine."""
-        self.checkers = self._checked(cohort) if design.config.virtual.check else None
+        self.checkers = self._checked(cohort) if plan.config.virtual.check else None
         if self.checkers is not None:
             self.checkers.attach(self.world)
             self.watchers.append(self.checkers.watch)
@@ -321,17 +321,17 @@ class VirtualRun:
 
         The trainer is `None` in a run with a coordinator, whose nodes train separately.
         """
-        design = self.design
-        if design.algorithm.has_coordinator:
-            return None, CoordinatedNodes(design, self.overlay, self.directory, self.name)
+        plan = self.plan
+        if plan.algorithm.has_coordinator:
+            return None, CoordinatedNodes(plan, self.overlay, self.directory, self.name)
         cohort: Trainees
-        if isinstance(design, StandIn):
-            cohort = StandInCohort(design)
+        if isinstance(plan, StandIn):
+            cohort = StandInCohort(plan)
         else:
-            assert isinstance(design, Experiment)
-            cohort = trainees(design, design.nodes)
+            assert isinstance(plan, LoadedPlan)
+            cohort = trainees(plan, plan.nodes)
         return cohort, CohortNodes(
-            design,
+            plan,
             cohort,
             self.directory,
             self.name,
@@ -343,22 +343,22 @@ class VirtualRun:
         if cohort is None:
             return None
         return Checkers(
-            self.design,
+            self.plan,
             replay=self.replay,
             calm_s=self._calm_from_s(),
-            followed=spread_out(list(self.design.nodes), self.design.config.virtual.check_nodes),
-            invariants=invariants_of(self.design, cohort, self.directory),
+            followed=spread_out(list(self.plan.nodes), self.plan.config.virtual.check_nodes),
+            invariants=invariants_of(self.plan, cohort, self.directory),
         )
 
     def _calm_from_s(self) -> float:
         """Returns the time from which links are fault-free and no delayed message is left."""
-        design, config = self.design, self.design.config.virtual
+        plan, config = self.plan, self.plan.config.virtual
         faults = (config.loss, config.duplication, config.reordering, config.corruption)
         if not (any(faults) or config.delay_rounds):
             return 0.0
         if not config.calm_s:
             return math.inf
-        round_s = design.exchange_every * config.iteration_s
+        round_s = plan.exchange_every * config.iteration_s
         late_s = (config.delay_rounds + HELD_ROUNDS) * round_s
         return self.horizon_s - config.calm_s + late_s
 
@@ -367,11 +367,11 @@ class VirtualRun:
     @property
     def horizon_s(self) -> float:
         """When the run is expected to end."""
-        return horizon_s(self.design, self.physics.iteration_s)
+        return horizon_s(self.plan, self.physics.iteration_s)
 
-    def plan(self) -> None:
+    def schedule(self) -> None:
         """Schedules the periodic scoring, the time at which link faults stop, and the run's end."""
-        config, timeline = self.design.config.virtual, self.world.timeline
+        config, timeline = self.plan.config.virtual, self.world.timeline
         self._plan_look()
         if config.calm_s:
             timeline.at(self.horizon_s - config.calm_s, self.physics.links.be_calm)
@@ -385,9 +385,9 @@ class VirtualRun:
             CheckFailed: if an invariant is violated.
         """
         begun_s = shown_s = time.monotonic()
-        for node in sorted(self.design.attackers):
-            self._write(attacks(self.design.config), node)
-        self.plan()
+        for node in sorted(self.plan.attackers):
+            self._write(attacks(self.plan.config), node)
+        self.schedule()
         is_interrupted = False
         while not self.world.is_over and self.world.step():
             if interrupt.is_noted and not is_interrupted:
@@ -412,7 +412,7 @@ class VirtualRun:
 
     def _note_unplayed(self) -> None:
         """Says if the run has ended before its scenario. Links and faults decide when it ends."""
-        config = self.design.config.virtual
+        config = self.plan.config.virtual
         end_s = min(self.world.timeline.now, config.duration_s or math.inf)
         if late := [change.text for change in changes(config.scenario) if change.at_s > end_s]:
             later = " and all later entries" if late[1:] else ""
@@ -443,9 +443,9 @@ class VirtualRun:
         It counts the coordinator's iterations or the mean over the nodes, or the virtual time if
         that is further along.
         """
-        config, iterations = self.design.config, self._made
-        done = iterations.get(COORDINATOR, sum(iterations.values()) / len(self.design.nodes))
-        by_time = self.world.timeline.now / _limit_s(self.design)
+        config, iterations = self.plan.config, self._made
+        done = iterations.get(COORDINATOR, sum(iterations.values()) / len(self.plan.nodes))
+        by_time = self.world.timeline.now / _limit_s(self.plan)
         return min(1.0, max(done / config.iterations, by_time))
 
     def close(self) -> None:
@@ -480,7 +480,7 @@ class VirtualRun:
         Lost messages can prolong a run without bound. So once the run is past its expected end, the
         default interval doubles each time.
         """
-        now, every_s = self.world.timeline.now, self.design.config.virtual.score_every_s
+        now, every_s = self.world.timeline.now, self.plan.config.virtual.score_every_s
         if every_s is None:
             every_s = self.horizon_s / LOOKS_PER_RUN
             if now + every_s > self.horizon_s * (1 + 1e-9):  # allow for rounding
@@ -498,7 +498,7 @@ class VirtualRun:
         networks_of = self._honest_networks()
         scored = self._with_running_means(networks_of)
         fids = []
-        for node in spread_out(list(networks_of), self.design.config.virtual.score_nodes):
+        for node in spread_out(list(networks_of), self.plan.config.virtual.score_nodes):
             fids.append(self._score(node, scored[node]))
             self._recognise(node, networks_of[node])
         self._fid = mean_fid(fids)
@@ -511,26 +511,26 @@ class VirtualRun:
 
     def _look_at_end(self) -> None:
         """Scores the checkpoints of nodes that stopped early, and logs how far nodes disagree."""
-        begun_s, design = time.monotonic(), self.design
+        begun_s, plan = time.monotonic(), self.plan
         has_hub = self._cohort is None
         networks_of = {} if has_hub else self._honest_networks()
         if self.records is not None:
             for node in filter(self._is_cut_short, self.survivors):
-                saved = load(self.directory.checkpoint(node), design.model)
+                saved = load(self.directory.checkpoint(node), plan.model)
                 self._score(node, {**saved.vectors, "G": saved.generator})
                 self._save_samples({node: {"G": saved.generator}})
                 if not has_hub:
                     networks_of[node] = dict(saved.vectors)
                     self._recognise(node, saved.vectors)
         self._write_consensus(
-            {node: networks_of[node] for node in design.nodes if node in networks_of}
+            {node: networks_of[node] for node in plan.nodes if node in networks_of}
         )
         self._looked_s += time.monotonic() - begun_s
 
     def _is_cut_short(self, node: str) -> bool:
         """Returns whether a node stopped early and saved a generator that should be scored."""
-        design, ended = self.design, self.world.members[node].ended
-        counts = design.system.is_owner(node) and node not in design.attackers
+        plan, ended = self.plan, self.world.members[node].ended
+        counts = plan.system.is_owner(node) and node not in plan.attackers
         is_early = ended is not None and ended.reason != "finished"
         return counts and is_early and self.directory.checkpoint(node).is_file()
 
@@ -538,36 +538,34 @@ class VirtualRun:
         """Logs the scores of a node's networks and returns their FID."""
         machine, state = self.world.members[node].machine, self.world.members[node].position
         totals = machine.totals() if machine is not None else ()
-        shared = self.design.everybody((len(one.nodes), one.data) for one in totals)
-        epsilon = self.design.epsilon(state.iterations, None if node == COORDINATOR else node)
+        shared = self.plan.everybody((len(one.nodes), one.data) for one in totals)
+        epsilon = self.plan.epsilon(state.iterations, None if node == COORDINATOR else node)
         networks = Checkpoint(
             vectors=vectors,
             run=self.name,
             node=node,
             iterations=state.iterations,
-            local=self.design.local_state(node),
+            local=self.plan.local_state(node),
         )
-        body = score_and_keep(
-            self.design, networks, self.directory.checkpoint(node), shared, epsilon
-        )
+        body = score_and_keep(self.plan, networks, self.directory.checkpoint(node), shared, epsilon)
         self._write(msgspec.structs.replace(body, round=state.round), node, state.clock)
-        if compared := sites_compared(self.design, vectors["G"], state.iterations):
+        if compared := sites_compared(self.plan, vectors["G"], state.iterations):
             self._write(compared, node, state.clock)
         return body.fid
 
     def _recognise(self, node: str, vectors: Mapping[Net, Tensor]) -> None:
         state = self.world.members[node].position
-        recognition = recognition_of(self.design, vectors, node, state.iterations)
+        recognition = recognition_of(self.plan, vectors, node, state.iterations)
         if recognition is not None:
             self._write(recognition, node, state.clock)
 
     def _save_samples(self, networks_of: Mapping[str, Mapping[Net, Tensor]]) -> None:
-        if isinstance(self.design, StandIn):  # stand-ins have no images
+        if isinstance(self.plan, StandIn):  # stand-ins have no images
             return
         for node, vectors in networks_of.items():
             state = self.world.members[node].position
             saved = save_node_samples(
-                self.design, self.directory, node, vectors["G"], state.iterations
+                self.plan, self.directory, node, vectors["G"], state.iterations
             )
             if saved is not None:
                 self._write(saved, node, state.clock)
@@ -575,21 +573,21 @@ class VirtualRun:
     def _honest_networks(self) -> dict[str, dict[Net, Tensor]]:
         """Returns the current weights by node, leaving out attackers and crashed or unstarted
         nodes."""
-        members = {node: self.world.members[node] for node in self.design.honest}
-        networks = {node: member.vectors(self.design) for node, member in members.items()}
+        members = {node: self.world.members[node] for node in self.plan.honest}
+        networks = {node: member.vectors(self.plan) for node, member in members.items()}
         return {node: vectors for node, vectors in networks.items() if vectors}
 
     def _with_running_means(
         self, networks_of: dict[str, dict[Net, Tensor]]
     ) -> dict[str, dict[Net, Tensor]]:
         """Returns `networks_of` with each generator replaced by its EMA, if `train.ema` is on."""
-        config, cohort = self.design.config, self._cohort
+        config, cohort = self.plan.config, self._cohort
         if cohort is None or not config.train.ema:
             return networks_of
         before = self._trainings.means_before
         return {
             node: {**networks_of[node], "G": before.get(row, cohort.scored[row].detach()).cpu()}
-            for row, node in enumerate(self.design.nodes)
+            for row, node in enumerate(self.plan.nodes)
             if node in networks_of
         }
 
@@ -608,7 +606,7 @@ class VirtualRun:
     # -- writing -----------------------------------------------------------------------------------
 
     def _store(self, path: Path, data: bytes) -> None:
-        if isinstance(self.design, StandIn):  # not worth an fsync
+        if isinstance(self.plan, StandIn):  # not worth an fsync
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(data)
         else:
@@ -651,7 +649,7 @@ class VirtualRun:
         elif isinstance(body, schema.SitesCompared):
             warn_of(body, self.directory)
         elif isinstance(body, schema.Scores):
-            if node not in self.design.attackers:
+            if node not in self.plan.attackers:
                 self._scores[node] = self._latest[node] = body
             if node == COORDINATOR:
                 self._is_scored = True

@@ -27,8 +27,8 @@ from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.secure_sum import WORD
 from p2pgan.plan import compatibility
-from p2pgan.plan.plan import RunPlan, overlay_of
-from p2pgan.plan.scheduled import with_schedule
+from p2pgan.plan.merging import with_schedule
+from p2pgan.plan.plan import Plan, overlay_of
 from p2pgan.plan.validation import check_exchange, check_own_draw
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
@@ -59,7 +59,7 @@ def stand_in_model() -> Model:
 
 
 @dataclass(frozen=True)
-class StandIn(RunPlan):
+class StandIn(Plan):
     """The plan of a run that tests only the protocol: nodes hold a few numbers, not real networks.
 
     Instead of data, every node has a random target vector (its optimum) that training approaches. A
@@ -159,14 +159,14 @@ class StandInCohort:
     Each node starts at its own target, so that averaging has a visible effect.
     """
 
-    def __init__(self, design: StandIn) -> None:
-        self._moves = design.config.virtual.train == "gradient-free"
+    def __init__(self, plan: StandIn) -> None:
+        self._moves = plan.config.virtual.train == "gradient-free"
         self._optima = {
-            net: torch.stack([design.optimum(node, net) for node in design.nodes]) for net in NETS
+            net: torch.stack([plan.optimum(node, net) for node in plan.nodes]) for net in NETS
         }
         self.vectors: dict[Net, Tensor] = {net: rows.clone() for net, rows in self._optima.items()}
         self.exchanged = self.vectors
-        self._images_bytes = design.images_bytes
+        self._images_bytes = plan.images_bytes
         self.scored = self.vectors["G"]
         self.corrections: dict[Net, Tensor] = {}
         self.anchors: dict[Net, Tensor] = {}
@@ -241,7 +241,7 @@ THRESHOLD_MAX: Final = 2**31 - 1
 
 
 @contextmanager
-def rare_collections(plan: RunPlan) -> Iterator[None]:
+def rare_collections(plan: Plan) -> Iterator[None]:
     """Runs Python's garbage collector less often while simulating nodes without real networks.
 
     Such protocol-only runs may have thousands of nodes, which are slow to scan. Runs with real

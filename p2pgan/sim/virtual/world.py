@@ -22,12 +22,12 @@ import torch
 from torch import Tensor
 
 from p2pgan.errors import LocalProtocolError
-from p2pgan.node.differences import Differences
 from p2pgan.node.host import Ended, Forger, Host, Surroundings
 from p2pgan.node.jobs import JobDone, NodeWork
 from p2pgan.node.roles import NodeParts
 from p2pgan.node.saving import Resumption
-from p2pgan.plan.plan import RunPlan
+from p2pgan.node.vectors import Differences
+from p2pgan.plan.plan import Plan
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.events import Value
@@ -195,7 +195,7 @@ class VirtualNode:
         assert self.machine is not None
         return self.machine.position
 
-    def vectors(self, design: RunPlan) -> dict[Net, Tensor]:
+    def vectors(self, plan: Plan) -> dict[Net, Tensor]:
         """Returns the node's flattened weights by network, as of its latest finished job.
 
         The result is empty if the node has no weights yet or has crashed.
@@ -203,7 +203,7 @@ class VirtualNode:
         snapshot = self.host.snapshot if self.host is not None else self.left
         return {
             net: torch.frombuffer(
-                bytearray(data), dtype=torch.float32, count=design.model.networks[net].size
+                bytearray(data), dtype=torch.float32, count=plan.model.networks[net].size
             )
             for net, data in snapshot.items()
         }

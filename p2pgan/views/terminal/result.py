@@ -5,8 +5,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pgan.config.model_kind import model_kind
-from p2pgan.config.scorers import shown_metrics
-from p2pgan.config.uncertainty import FEW_TESTS, TESTS_MIN
+from p2pgan.config.scorers import FEW_TESTS, TESTS_MIN, shown_metrics
 from p2pgan.record.comparable import summary_lacks_tests
 from p2pgan.record.history import figure_in
 from p2pgan.record.problems import outcome_lines, time_text, traffic_text, warnings_of, with_names

@@ -7,7 +7,7 @@ from typing import Any, Final, Literal
 
 from msgspec import convert
 
-from p2pgan.config.uncertainty import Uncertainty
+from p2pgan.config.scorers import Uncertainty
 from p2pgan.record import schema
 from p2pgan.record.order import RecordClock
 from p2pgan.record.problems import disagreement_text, outcome_lines

@@ -5,14 +5,17 @@ from dataclasses import replace
 
 import pytest
 
-from p2pgan.config.image_form import Plan, Window
+from p2pgan.config.image_form import ReadingPlan, Window
 from p2pgan.data.images.levels import Levels
 from p2pgan.data.images.plan import Reading, misfits, pixel_lines
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.survey import Findings
 
 GRAY, COLOR = (1, 32, 32), (3, 32, 32)
-NONE, NARROW, WIDE = Plan({}), *(Plan({"integers": Window(0, top)}) for top in (1023, 4095))
+NONE, NARROW, WIDE = (
+    ReadingPlan({}),
+    *(ReadingPlan({"integers": Window(0, top)}) for top in (1023, 4095)),
+)
 DEEP = {"levels": [[Levels("integers", 5, 900)]] * 3}
 
 
@@ -54,7 +57,9 @@ def test_a_setting_that_does_not_suit_the_images_gets_one_warning(read, shape, r
         (reading(WIDE), "have 8 bits"),
         (reading(WIDE, levels=[[Levels("volume", 0, 9)]]), "plan is for whole numbers"),
         (
-            reading(Plan({}, "axial"), Plan({}, "coronal"), planes=Counter(coronal=1)),
+            reading(
+                ReadingPlan({}, "axial"), ReadingPlan({}, "coronal"), planes=Counter(coronal=1)
+            ),
             "are coronal, but are cut axial",
         ),
     ],
@@ -75,7 +80,7 @@ def test_images_that_would_get_another_plan_on_their_own_say_so(read, words):
         (reading(planes=Counter(axial=1)), {"axis": "coronal"}, "coronal, as set"),
         (reading(planes=Counter(axial=1)), {"axis": "each"}, "each volume in the plane"),
         (
-            reading(None, Plan({}, "axial"), planes=Counter(axial=4, any=2, coronal=1)),
+            reading(None, ReadingPlan({}, "axial"), planes=Counter(axial=4, any=2, coronal=1)),
             {},
             "axial, as 6 of 7 volumes",
         ),

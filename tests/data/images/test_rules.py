@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pgan.config.image_form import Plan
+from p2pgan.config.image_form import ReadingPlan
 from p2pgan.data.images.rules import Rules
 from p2pgan.errors import DataError
 
@@ -25,7 +25,12 @@ def test_bad_labels_stop_other_runs():
 
 
 def test_every_rule_that_changes_decoded_pixels_changes_the_digest():
-    changes = {"window": "lung", "axis": "axial", "channels": (2,), "plan": Plan({}, "coronal")}
+    changes = {
+        "window": "lung",
+        "axis": "axial",
+        "channels": (2,),
+        "plan": ReadingPlan({}, "coronal"),
+    }
     changes |= {"is_private": True}
     digests = {Rules(**{name: value}).decoding for name, value in changes.items()}
     assert len(digests - {Rules().decoding}) == len(changes)

@@ -18,7 +18,7 @@ from p2pgan.gan.mixture.release import SIZE_UNIT, _denoised, _filtered, _Sums, r
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.pixels import to_float, to_uint8
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.seeds import SecretStream
 
 SILENT = SimpleNamespace(standard_normal=np.zeros)
@@ -231,7 +231,7 @@ def test_a_node_releases_its_own_images_with_its_noise_and_each_patient_counts_o
         device=None,
     )
     monkeypatch.setattr(release, "released", lambda *arguments: arguments)
-    task = MixtureFamily(plan.model).task(Experiment.setup(plan, ["a"]))
+    task = MixtureFamily(plan.model).task(LoadedPlan.setup(plan, ["a"]))
     ((_, images, labels, weights, sigma, noise),) = task.releases
     assert isinstance(noise, SecretStream) == (secret is not None)
     np.testing.assert_array_equal(images, IMAGES[2:6])

@@ -5,7 +5,7 @@ import pytest
 import torch
 from scipy import stats
 
-from p2pgan.config.uncertainty import TESTS_MIN, Uncertainty, as_numbers, of_numbers
+from p2pgan.config.scorers import TESTS_MIN, Uncertainty, as_numbers, of_numbers
 from p2pgan.gan.scoring.margins import (
     KnownReference,
     Origins,

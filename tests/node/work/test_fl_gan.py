@@ -9,8 +9,7 @@ import pytest
 from msgspec import structs
 
 from p2pgan.compression.formats import words
-from p2pgan.config.coordinator import FederatedConfig
-from p2pgan.config.exchange import ExchangeConfig
+from p2pgan.config.exchange import ExchangeConfig, FederatedConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
@@ -19,7 +18,7 @@ from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.node.saving import Resumption, SealedState
 from p2pgan.node.work.fl_gan import AsyncModelWork, ModelWork, UpdateWork
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.sim.lockstep.fl_gan import Federation
@@ -38,7 +37,7 @@ CONFIG = RunConfig(
 )
 
 
-def experiment_of(tmp_path: Path, **changes: Any) -> Experiment:
+def experiment_of(tmp_path: Path, **changes: Any) -> LoadedPlan:
     return prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path)
 
 
@@ -58,8 +57,8 @@ def floats(data: bytes) -> np.ndarray:
 class Team:
     """A coordinator and all workers, without what lies between them."""
 
-    def __init__(self, experiment: Experiment, tmp_path: Path) -> None:
-        self.experiment = experiment
+    def __init__(self, experiment: LoadedPlan, tmp_path: Path) -> None:
+        self.plan = experiment
         self.path = tmp_path / "coordinator" / "checkpoint.safetensors"
         self.coordinator = ModelWork(experiment, seat_of("coordinator", self.path))
         self.workers = {
@@ -73,7 +72,7 @@ class Team:
             worker.adopt(arrival("coordinator", model))
             worker.train(iterations)
             data, images = worker.pack()
-            assert images == len(self.experiment.shards[node])
+            assert images == len(self.plan.shards[node])
             updates.append(arrival(node, data))
         return self.coordinator.average(updates)
 
@@ -321,5 +320,5 @@ def test_the_saved_generator_is_the_moving_average_of_the_rounds_models(tmp_path
     for decay in (4 / 13, 8 / 17, 0.5):  # after `t` iterations, it is at most `t / (t + 9)`
         team.play_round()
         expected += (1 - decay**4) * (floats(team.coordinator.snapshot()["G"]) - expected)
-    saved = load(team.coordinator.save(b"state"), team.experiment.model)
+    saved = load(team.coordinator.save(b"state"), team.plan.model)
     np.testing.assert_allclose(saved.generator, expected, atol=1e-6)

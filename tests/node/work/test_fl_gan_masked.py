@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from p2pgan.config.coordinator import FederatedConfig
+from p2pgan.config.exchange import FederatedConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import RemoteProtocolError
@@ -23,7 +23,7 @@ from p2pgan.node.work.fl_gan import (
     ModelWork,
     UpdateWork,
 )
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.types import NETS
@@ -40,7 +40,7 @@ CONFIG = RunConfig(
 )
 
 
-def experiment_of(tmp_path: Path, **fl: Any) -> Experiment:
+def experiment_of(tmp_path: Path, **fl: Any) -> LoadedPlan:
     settings = FederatedConfig(secure=True, **fl)
     return prepare(msgspec.structs.replace(CONFIG, fl=settings), tmp_path)
 
@@ -63,8 +63,8 @@ def floats(data: bytes) -> np.ndarray:
 class Team:
     """A coordinator and all workers, without what lies between them."""
 
-    def __init__(self, experiment: Experiment, tmp_path: Path) -> None:
-        self.experiment = experiment
+    def __init__(self, experiment: LoadedPlan, tmp_path: Path) -> None:
+        self.plan = experiment
         self.coordinator = MaskedModelWork(experiment, seat_of("coordinator", tmp_path / "c"))
         self.workers = {
             node: MaskedUpdateWork(experiment, seat_of(node, tmp_path / node))

@@ -26,7 +26,7 @@ from p2pgan.mixing.drift import Tracking
 from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.gossip import CohortWork, own_cohort
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -36,18 +36,18 @@ from tests.ports import free_addresses
 from tests.sim.lockstep.untrained import small_plan
 
 
-def daemon_work(experiment: Experiment, node: str, path: Path) -> CohortWork:
+def daemon_work(experiment: LoadedPlan, node: str, path: Path) -> CohortWork:
     return CohortWork(experiment, seat_of(node, path), own_cohort(experiment, node))
 
 
 @pytest.fixture(scope="module")
-def experiment(tmp_path_factory: pytest.TempPathFactory) -> Experiment:
+def experiment(tmp_path_factory: pytest.TempPathFactory) -> LoadedPlan:
     config = RunConfig(nodes=3, iterations=10, device="cpu", score=ScoreConfig(samples=50))
     return prepare(config, tmp_path_factory.mktemp("data"))
 
 
 @pytest.fixture
-def work(experiment: Experiment, tmp_path: Path) -> CohortWork:
+def work(experiment: LoadedPlan, tmp_path: Path) -> CohortWork:
     return daemon_work(experiment, "1", tmp_path / "checkpoint.safetensors")
 
 
@@ -69,7 +69,7 @@ def test_a_snapshot_does_not_move_with_training(work: CohortWork) -> None:
     assert all(work.snapshot()[net] != before[net] for net in NETS)
 
 
-def test_slices_train_as_one_call_does(experiment: Experiment, tmp_path: Path) -> None:
+def test_slices_train_as_one_call_does(experiment: LoadedPlan, tmp_path: Path) -> None:
     """The trainer may cut a round anywhere: batches and latents are the same."""
     whole, sliced = (daemon_work(experiment, "1", tmp_path / name) for name in "ab")
     whole.train(6)
@@ -91,7 +91,7 @@ def test_mixing_is_the_uniform_mean_of_own_and_arrivals(work: CohortWork) -> Non
 
 
 def test_a_pair_is_judged_on_the_own_shard_and_changes_nothing(
-    work: CohortWork, experiment: Experiment
+    work: CohortWork, experiment: LoadedPlan
 ) -> None:
     own = {net: numbers(work, net).copy() for net in NETS}
     pair = {net: 0.5 * own[net] for net in NETS}
@@ -149,7 +149,7 @@ def test_training_goes_on_after_mixing(work: CohortWork) -> None:
     assert np.abs(numbers(work, "G")).max() > 1e-5
 
 
-def test_a_discriminator_is_tried_as_in_lockstep(experiment: Experiment, tmp_path: Path) -> None:
+def test_a_discriminator_is_tried_as_in_lockstep(experiment: LoadedPlan, tmp_path: Path) -> None:
     """Where somebody asks for it."""
     work = daemon_work(experiment, "1", tmp_path / "a")
     assert work.score().recognition is None
@@ -165,7 +165,7 @@ def test_a_discriminator_is_tried_as_in_lockstep(experiment: Experiment, tmp_pat
     assert found.classes == asked.scoring.recognition(vectors["G"], vectors["D"], "1")
 
 
-def test_scores_and_checkpoint(work: CohortWork, experiment: Experiment) -> None:
+def test_scores_and_checkpoint(work: CohortWork, experiment: LoadedPlan) -> None:
     work.train(2)
     scores = work.score()
     assert scores.samples == 50
@@ -262,7 +262,7 @@ def test_nobody_goes_on_from_what_was_saved_without_a_state(work: CohortWork) ->
     assert not load(work.save(), work._plan.model).kept
 
 
-def exchanging(moments: Any, tmp_path: Path) -> Experiment:
+def exchanging(moments: Any, tmp_path: Path) -> LoadedPlan:
     """Two nodes, rounds of four iterations."""
     return prepare(
         RunConfig(
@@ -396,7 +396,7 @@ def test_what_is_saved_is_the_networks_alone(tmp_path: Path) -> None:
 
 
 def test_a_running_mean_is_scored_and_saved_and_stays_here(
-    experiment: Experiment, work: CohortWork, tmp_path: Path
+    experiment: LoadedPlan, work: CohortWork, tmp_path: Path
 ) -> None:
     config = msgspec.structs.replace(experiment.config, train=TrainConfig(ema=0.9))
     path = tmp_path / "mean.safetensors"
@@ -411,7 +411,7 @@ def test_a_running_mean_is_scored_and_saved_and_stays_here(
     assert load(work.save(), experiment.model).ema is None
 
 
-def test_in_the_last_step_there_is_one_generator(experiment: Experiment, tmp_path: Path) -> None:
+def test_in_the_last_step_there_is_one_generator(experiment: LoadedPlan, tmp_path: Path) -> None:
     """The running mean takes the generator's place, and follows what is adopted or mixed."""
     config = msgspec.structs.replace(
         experiment.config, train=TrainConfig(ema=0.9), final="agree", iterations=4
@@ -435,7 +435,7 @@ def test_in_the_last_step_there_is_one_generator(experiment: Experiment, tmp_pat
 
 @pytest.mark.parametrize("idle_resumes", [0, 1])
 def test_after_the_last_step_a_node_keeps_the_result_and_trains_on_from_before_it(
-    experiment: Experiment, tmp_path: Path, idle_resumes: int
+    experiment: LoadedPlan, tmp_path: Path, idle_resumes: int
 ) -> None:
     def started(iterations: int, saved: Path | None = None) -> CohortWork:
         config = msgspec.structs.replace(
@@ -460,7 +460,7 @@ def test_after_the_last_step_a_node_keeps_the_result_and_trains_on_from_before_i
     assert work.snapshot() == whole.snapshot()
 
 
-def saved_generators(work: CohortWork, experiment: Experiment) -> int:
+def saved_generators(work: CohortWork, experiment: LoadedPlan) -> int:
     """1 if the generator and its running mean are the same, 2 if they differ."""
     saved = load(work.save(), experiment.model)
     assert saved.ema is not None

@@ -9,7 +9,7 @@ import pytest
 import torch
 from torch.nn.functional import softplus
 
-from p2pgan.config.coordinator import SplitConfig
+from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, ScoreConfig, TrainConfig
 from p2pgan.errors import CheckpointError
@@ -55,7 +55,7 @@ class Team:
         )
         self.critics = [
             CriticWork(parties, seat_of(node, tmp_path / node / "checkpoint.safetensors"))
-            for node in parties.experiment.nodes
+            for node in parties.plan.nodes
         ]
         for slot, critic in enumerate(self.critics):
             critic.make(slot)
@@ -77,7 +77,7 @@ class Team:
 def by_hand(parties: Parties, iterations: int) -> torch.Tensor:
     """The generator after so many iterations, out of the functions that both sides are made of."""
     row = parties.generator_row()
-    source, nodes = parties.source(row), parties.experiment.nodes
+    source, nodes = parties.source(row), parties.plan.nodes
     rows = torch.cat([parties.discriminator_row(slot) for slot in range(3)])
     critics = parties.critics(parties.network(0), rows)
     real = parties.real(nodes)(range(3), iterations)
@@ -103,7 +103,7 @@ def test_apart_they_compute_what_they_compute_together(tmp_path: Path) -> None:
     for _ in range(5):
         losses = team.iterate()
     assert np.isfinite(losses).all()
-    size = parties.experiment.model.generator.size
+    size = parties.plan.model.generator.size
     apart = np.frombuffer(team.weights, dtype="f4")[:size]
     np.testing.assert_allclose(apart, by_hand(parties, 5).numpy(), rtol=1e-4, atol=1e-6)
 
@@ -115,11 +115,11 @@ def test_workers_that_judge_together_judge_the_same_images(tmp_path: Path) -> No
     payloads = team.generator.generate(range(3))
     assert payloads[0] == payloads[1] == payloads[2]
     done = [team.critics[slot].criticise(arrival(payloads[0], slot)) for slot in range(3)]
-    size, start = parties.experiment.model.generator.size, parties.generator_row()
+    size, start = parties.plan.model.generator.size, parties.generator_row()
     team.generator.learn([Feedback(slot=s, data=one.feedback) for s, one in enumerate(done)])
 
-    pair, weights_P = parties.experiment.model, start[0, :size].clone().requires_grad_()
-    (latents,) = parties.experiment.latents([COORDINATOR]).draws(range(1), 1, 8)
+    pair, weights_P = parties.plan.model, start[0, :size].clone().requires_grad_()
+    (latents,) = parties.plan.latents([COORDINATOR]).draws(range(1), 1, 8)
     images = pair.generator.apply(
         pair.generator.views(weights_P[None]), latents.z_NBZ.clone(), training=True
     )
@@ -133,7 +133,7 @@ def test_workers_that_judge_together_judge_the_same_images(tmp_path: Path) -> No
             for critic in team.critics
         ]
     )
-    shards = torch.tensor([len(parties.experiment.shards[node]) for node in "012"]).float()
+    shards = torch.tensor([len(parties.plan.shards[node]) for node in "012"]).float()
     joint_B = (logits_JB + (shards / shards.sum()).log()[:, None]).logsumexp(0)
     (gradient_P,) = torch.autograd.grad(softplus(-joint_B).mean(), weights_P)
     learned_P = team.generator._row_1E[0, size : 2 * size] / (1 - parties.config.train.beta1)
@@ -219,7 +219,7 @@ def test_a_coordinator_goes_on_where_it_was_saved(tmp_path: Path, ema: float) ->
     for _ in range(3):
         team.iterate()
     path = team.generator.save(SEALED)
-    saved = Resumption.read(path, parties.experiment.model)
+    saved = Resumption.read(path, parties.plan.model)
     assert (saved.checkpoint.iterations, saved.sealed.machine) == (3, b"where")
     assert (saved.checkpoint.ema is not None) == bool(ema)
     again = GeneratorWork(parties, seat_of("coordinator", path, saved))
@@ -237,7 +237,7 @@ def test_a_worker_saves_its_discriminator_alone(tmp_path: Path) -> None:
     team.iterate()
     path = team.critics[2].save(b"2")
     assert path is not None
-    saved = load(path, parties.experiment.model)
+    saved = load(path, parties.plan.model)
     assert (saved.node, saved.iterations, set(saved.vectors)) == ("2", 1, {"D"})
     assert not saved.kept, "nobody goes on from it"
     with pytest.raises(CheckpointError, match="only a discriminator"):
@@ -259,11 +259,9 @@ def test_the_generator_is_scored_and_saved(tmp_path: Path) -> None:
     team = Team(parties, tmp_path)
     team.iterate()
     assert team.generator.score().samples == 50
-    saved = load(team.generator.save(SEALED), parties.experiment.model)
+    saved = load(team.generator.save(SEALED), parties.plan.model)
     assert (saved.node, set(saved.vectors)) == ("coordinator", {"G"})
-    assert (
-        parties.experiment.score(saved.generator, "coordinator").fid == team.generator.score().fid
-    )
+    assert parties.plan.score(saved.generator, "coordinator").fid == team.generator.score().fid
 
 
 def test_without_test_images_it_saves_pictures_and_scores_nothing(tmp_path: Path) -> None:

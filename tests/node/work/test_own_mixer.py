@@ -7,7 +7,7 @@ import torch
 from p2pgan.mixing.averaging import Incoming
 from p2pgan.mixing.own import Algorithm
 from p2pgan.mixing.own_calls import OwnCode, OwnExchange, OwnState
-from p2pgan.node.work.own_mixer import OwnMixer
+from p2pgan.plan.merging import OwnMixer
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Mix, Scene
 

@@ -11,7 +11,7 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.mixing.coordinator import fair
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.fl_gan import AsyncModelWork, ModelWork, UpdateWork
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.seeds import EVERYONE, stream
@@ -126,7 +126,7 @@ def test_a_fair_coordinator_weights_changes_by_the_loss_of_its_own_model(monkeyp
         assert not vector_P.any()
         return {"0": 1.0, "2": 3.0}[node]
 
-    monkeypatch.setattr(Experiment, "judge", judge)
+    monkeypatch.setattr(LoadedPlan, "judge", judge)
     plan, chosen = small_plan("algorithm=fl-gan fl.fairness=1"), {0: 0.5, 2: 0.5}
     held = zeros(plan)
     federation = ChangeFederation(plan, all_nodes(plan), held)

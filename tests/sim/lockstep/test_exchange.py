@@ -15,7 +15,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.mixing.averaging import mix, mixing_rows
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.schema import FaultInjected, Scores, VectorMixed
@@ -27,11 +27,11 @@ ARRIVALS = [[1], [], [0, 3], [2]]
 CLIPPED = RobustConfig(generator="clipped-gossip")
 
 
-def experiment_of(**settings: Any) -> Experiment:
+def experiment_of(**settings: Any) -> LoadedPlan:
     return prepare(RunConfig(nodes=4, device="cpu", **settings), Path("no-data-needed"))
 
 
-def networks(experiment: Experiment) -> dict[Net, Tensor]:
+def networks(experiment: LoadedPlan) -> dict[Net, Tensor]:
     rng = np.random.default_rng(0)
     sizes = {net: experiment.exchanged_size(net) for net in NETS}
     return {

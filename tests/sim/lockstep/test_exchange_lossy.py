@@ -12,7 +12,7 @@ from p2pgan.config.exchange import CodecConfig, ExchangeConfig, SwapConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.mixing.averaging import copying_rows, mixing_rows
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.exchange import LossyExchange
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
@@ -20,18 +20,18 @@ from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 ARRIVALS = [[1], [0, 2], [], [2]]
 
 
-def experiment_of(**settings: Any) -> Experiment:
+def experiment_of(**settings: Any) -> LoadedPlan:
     return prepare(RunConfig(nodes=4, device="cpu", **settings), Path("no-data-needed"))
 
 
-def networks(experiment: Experiment) -> Tensor:
+def networks(experiment: LoadedPlan) -> Tensor:
     rng = np.random.default_rng(0)
     values_NE = rng.normal(0, 0.1, (4, experiment.exchanged_size("D"))).astype(np.float32)
     values_NE[:, 2 * experiment.model.discriminator.size :] **= 2
     return torch.from_numpy(values_NE)
 
 
-def lossy(experiment: Experiment) -> LossyExchange:
+def lossy(experiment: LoadedPlan) -> LossyExchange:
     return LossyExchange(experiment, RankNodes(Ranks(Alone()), 4))
 
 

@@ -12,15 +12,14 @@ import pytest
 import torch
 from torch import Tensor
 
-from p2pgan.config.coordinator import FederatedConfig
-from p2pgan.config.exchange import ExchangeConfig
+from p2pgan.config.exchange import ExchangeConfig, FederatedConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.plan.batches import ShardBatches
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.schema import NodeStopped, RoundFinished, Scores, VectorMixed, VectorSent
@@ -79,7 +78,7 @@ def chosen_rounds(fraction: float, rounds: int = ROUNDS) -> list[list[int]]:
 
 
 @cache
-def experiment_of(case: Case) -> Experiment:
+def experiment_of(case: Case) -> LoadedPlan:
     return prepare(RunConfig(**settings_of(case), device="cpu"), Path())
 
 

@@ -13,7 +13,7 @@ from p2pgan.config.training import TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.mixing.last_step import JUDGING_ROUNDS, WORST, Book, Schedule, Vote, merits
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.reader import read
 from p2pgan.record.schema import (
     Agreed,
@@ -185,7 +185,7 @@ def test_a_failure_in_the_step_loses_no_training(simulated, monkeypatch, tmp_pat
         raise MemoryError
 
     plain = simulated("plain")
-    monkeypatch.setattr(Experiment, "judge", fail)
+    monkeypatch.setattr(LoadedPlan, "judge", fail)
     with pytest.raises(MemoryError):
         simulated("final", final="agree")
     for node in range(3):
@@ -243,7 +243,7 @@ def test_an_interrupt_amid_the_step_keeps_what_there_is(simulated, step):
 
 def test_a_diverged_node_takes_over_from_the_others(simulated):
     def diverge(simulation: Lockstep) -> None:
-        if simulation.round == simulation.experiment.rounds and not simulation.last_rounds:
+        if simulation.round == simulation.plan.rounds and not simulation.last_rounds:
             simulation.cohort.vectors["G"][1] = float("nan")
 
     final = simulated(algorithm="standalone", nodes=4, final="agree", on_round=diverge)
@@ -296,7 +296,7 @@ def test_a_judge_scores_each_neighbor_once_and_a_diverged_one_worst():
 
 @pytest.mark.always
 def test_all_nodes_take_both_networks_of_the_winner(tmp_path, monkeypatch):
-    monkeypatch.setattr(Experiment, "judge", lambda _, vector_P, node: abs(float(vector_P[0]) - 2))
+    monkeypatch.setattr(LoadedPlan, "judge", lambda _, vector_P, node: abs(float(vector_P[0]) - 2))
     run = drifted(tmp_path, "algorithm=standalone overlay=complete final=agree")
     assert levels(run.cohort.vectors) == [2, 2, 2]
     assert (run.last_step.agreed, run.last_step.origin) == (3, "1")

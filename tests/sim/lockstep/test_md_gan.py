@@ -15,8 +15,8 @@ import pytest
 import torch
 from torch import Tensor
 
-from p2pgan.config.coordinator import CoordinatorConfig
-from p2pgan.config.coordinator import SplitConfig as Split
+from p2pgan.config.exchange import CoordinatorConfig
+from p2pgan.config.exchange import SplitConfig as Split
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, JudgesConfig, ScoreConfig
 from p2pgan.config.training import TrainConfig as Train

@@ -10,7 +10,7 @@ import pytest
 import torch
 from torch import Tensor
 
-from p2pgan.config.coordinator import SplitConfig
+from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.md_gan import Fakes, criticise
@@ -255,7 +255,7 @@ def test_data_are_those_of_the_workers_in_turn():
     side = parties()
 
     def data() -> WorkerData:
-        nodes = side.experiment.nodes
+        nodes = side.plan.nodes
         places = {node: index for index, node in enumerate(nodes)}
         return WorkerData(places, side.real(nodes), side.proportions(nodes), B)
 

@@ -81,7 +81,7 @@ def test_the_stated_epsilon_covers_every_step_of_every_start(tmp_path, seed):
 
     def counted(simulation):
         play(simulation)
-        taken.append(simulation.experiment)
+        taken.append(simulation.plan)
         if len(taken) in kills:
             raise Killed
 

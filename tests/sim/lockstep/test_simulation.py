@@ -29,11 +29,11 @@ class Idle(Simulation):
     did: tuple[str, ...] = ()
 
     def _nodes(self) -> tuple[str, ...]:
-        return self.experiment.nodes
+        return self.plan.nodes
 
     @property
     def generator(self):
-        return self.experiment.first_vectors["G"]
+        return self.plan.first_vectors["G"]
 
     def _play_round(self) -> None:
         self.round += 1
@@ -178,7 +178,7 @@ class Scripted(Idle):
 
 
 def scripted(run: Idle, fids, diverges=math.inf) -> Scripted:
-    made = Scripted(run.experiment, run.rank, run.directory, None, run.time_s, run.on_round)
+    made = Scripted(run.plan, run.rank, run.directory, None, run.time_s, run.on_round)
     made.fids, made.diverges, made.on_state = fids, diverges, note_state
     return made
 
@@ -245,5 +245,5 @@ def test_a_new_length_is_followed_and_stored(idle, iterations, total):
     run = idle()
     run.directory.run_toml.write_text("iterations = 40\n")
     run.replan(6, iterations)
-    assert (run.experiment.rounds, run.experiment.config.iterations) == (6, total)
+    assert (run.plan.rounds, run.plan.config.iterations) == (6, total)
     assert read_settings(run.directory.run_toml)["iterations"] == total

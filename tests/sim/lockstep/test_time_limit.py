@@ -16,19 +16,19 @@ class Rounds:
     """Stands in for a simulation whose iterations cost known seconds."""
 
     def __init__(self, iterations, every):
-        self.experiment = SimpleNamespace(config=SimpleNamespace(), exchange_every=every)
-        self.experiment.config.iterations = iterations
+        self.plan = SimpleNamespace(config=SimpleNamespace(), exchange_every=every)
+        self.plan.config.iterations = iterations
         self.costs, self.iterations, self.round = SimpleNamespace(processor_s=0.0), 0, 0
 
     def replan(self, rounds, iterations):
-        every = self.experiment.exchange_every
+        every = self.plan.exchange_every
         assert self.round < rounds
         assert (rounds - 1) * every < iterations <= rounds * every
-        self.experiment.config.iterations = iterations
+        self.plan.config.iterations = iterations
 
     def play(self, limit, cost_s):
-        while left := self.experiment.config.iterations - self.iterations:
-            count = min(left, self.experiment.exchange_every)
+        while left := self.plan.config.iterations - self.iterations:
+            count = min(left, self.plan.exchange_every)
             self.costs.processor_s += sum(
                 map(cost_s, range(self.iterations, self.iterations + count))
             )

@@ -17,7 +17,7 @@ def test_the_closing_scores_get_their_time_but_at_most_half(monkeypatch, score_s
         iterations=10,
         busy_s=10.0,
         costs=SimpleNamespace(score_s=0.0),
-        experiment=SimpleNamespace(config=config, exchange_every=1),
+        plan=SimpleNamespace(config=config, exchange_every=1),
         replan=lambda rounds, total: plans.append(total),
     )
     time_limit.WallLimit(10, start_s=0.0).after_round(simulation)

@@ -80,7 +80,7 @@ class Drifting(Lockstep):
         return Losses(d=np.array(amounts), g=-np.array(amounts))
 
     def score(self):
-        self.scores = [Scores(fid=math.nan, ms=1.0, samples=1) for _ in self.experiment.honest]
+        self.scores = [Scores(fid=math.nan, ms=1.0, samples=1) for _ in self.plan.honest]
         self.scored_round = self.round
 
 

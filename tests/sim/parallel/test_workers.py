@@ -23,7 +23,7 @@ from p2pgan.gan.checkpoint import Memory
 from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.tasks import Losses
 from p2pgan.plan.batches import ShardBatches
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.parallel import workers as module
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
@@ -39,7 +39,7 @@ pytestmark = [
 ]
 
 
-def experiment(**settings: Any) -> Experiment:
+def experiment(**settings: Any) -> LoadedPlan:
     return prepare(RunConfig(nodes=5, seed=3, **settings), Path())
 
 
@@ -295,7 +295,7 @@ def unforked(monkeypatch):
         monkeypatch.setattr(module, name, value)
     monkeypatch.setattr(module, "Connection", End)
     monkeypatch.setattr(torch, "set_num_threads", lambda _: None)
-    monkeypatch.setattr(Experiment, "cohort", lambda _, nodes, **__: cohorts[nodes[0]])
+    monkeypatch.setattr(LoadedPlan, "cohort", lambda _, nodes, **__: cohorts[nodes[0]])
     pool = WorkerPool(plan, plan.nodes, 2)
     yield pool, *cohorts.values()
     pool.close()

@@ -5,7 +5,7 @@ from typing import cast
 
 import pytest
 
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.sim.virtual.standin import OBJECTS_PER_NODE, rare_collections, stand_in
 from tests.sim.virtual.trials import NODES, config_of
 
@@ -37,5 +37,5 @@ def test_a_collector_that_is_off_stays_off():
 
 
 def test_other_runs_keep_the_usual_pace():
-    with rare_collections(cast("RunPlan", object())):
+    with rare_collections(cast("Plan", object())):
         assert gc.get_threshold()[0] == 700

@@ -142,7 +142,7 @@ def test_a_crash_after_a_checkpoint_changes_nothing(tmp_path, algorithm):
         played = Played(tmp_path / name, planned, iteration_s=SLOW, nodes=3, algorithm=algorithm)
         played.world.run(until_s=100.0)
         path = played.directory.checkpoint("0")
-        found = Resumption.read(path, played.design.model)
+        found = Resumption.read(path, played.plan.model)
         machine = played.world.members["0"].machine
         assert isinstance(machine, PeerMachine)
         ends.append(

@@ -10,9 +10,14 @@ from typing import Any, TypeVar
 import pytest
 import torch
 
-from p2pgan.config.coordinator import CoordinatorConfig
 from p2pgan.config.daemon import DaemonConfig
-from p2pgan.config.exchange import CodecConfig, ExchangeConfig, GateConfig, SwapConfig
+from p2pgan.config.exchange import (
+    CodecConfig,
+    CoordinatorConfig,
+    ExchangeConfig,
+    GateConfig,
+    SwapConfig,
+)
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import (

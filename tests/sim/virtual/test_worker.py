@@ -16,7 +16,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.node.jobs import JobDone, NodeScores, NodeWork
 from p2pgan.node.work.gossip import CohortWork, Row
-from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -301,7 +301,7 @@ SPEEDS = {"0": 1.0, "1": 0.3, "2": 0.07}
 ROUNDS, ROUND = 4, 5
 
 
-def small(**settings: Any) -> Experiment:
+def small(**settings: Any) -> LoadedPlan:
     defaults: dict[str, Any] = {
         "nodes": 3,
         "iterations": ROUNDS * ROUND,
@@ -312,7 +312,7 @@ def small(**settings: Any) -> Experiment:
     return prepare(RunConfig(**defaults | settings), Path("no-data-needed"))
 
 
-def trained(experiment: Experiment, *, batched: bool) -> tuple[dict[Net, torch.Tensor], int]:
+def trained(experiment: LoadedPlan, *, batched: bool) -> tuple[dict[Net, torch.Tensor], int]:
     """All networks after some rounds of nodes at their own pace, and how many calls there were."""
     cohort = experiment.cohort(list(experiment.nodes))
     computer = together(cohort) if batched else one_by_one

@@ -299,13 +299,13 @@ def test_no_node_waits_for_one_that_sleeps_for_ever(prepared, kind, stops):
 
 def test_an_unsaved_vector_is_empty_and_a_saved_one_is_the_network(prepared):
     one = prepared()
-    assert one.world.members["0"].vectors(one.design) == {}
+    assert one.world.members["0"].vectors(one.plan) == {}
     one.world.run(until_s=1.0)
     one.world.run(until_s=1.95)
-    vectors = one.world.members["0"].vectors(one.design)
+    vectors = one.world.members["0"].vectors(one.plan)
     assert torch.equal(vectors["G"], one.cohort.vectors["G"][0])
     one.world.run()
-    left = one.world.members["0"].vectors(one.design)
+    left = one.world.members["0"].vectors(one.plan)
     assert torch.equal(left["G"], one.cohort.vectors["G"][0]), "it has ended with them"
 
 

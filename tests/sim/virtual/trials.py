@@ -52,13 +52,13 @@ class Recorded:
         self.moments: list[MachineStep] = []
         self.run = checked_run(config_of(**changes), folder)
         self.run.watchers.insert(0, self.moments.append)
-        self.world, self.design, self.trace = self.run.world, self.run.design, self.run.trace
+        self.world, self.plan, self.trace = self.run.world, self.run.plan, self.run.trace
         assert self.run.checkers is not None
         self.checkers = self.run.checkers
 
     def play(self) -> None:
         """Plays to the end."""
-        self.world.run(self.design.config.virtual.duration_s + END_S)
+        self.world.run(self.plan.config.virtual.duration_s + END_S)
         self.checkers.finish()
 
     def until(self, at_s: float) -> "Recorded":

@@ -49,17 +49,17 @@ class Played:
     ) -> None:
         self.virtual = VirtualConfig(train="gradient-free", iteration_s=0.1, **(virtual or {}))
         config = msgspec.structs.replace(CONFIG, virtual=self.virtual, **settings)
-        self.design = stand_in(config)
-        self.cohort = StandInCohort(self.design)
+        self.plan = stand_in(config)
+        self.cohort = StandInCohort(self.plan)
         self.directory = RunDirectory.create(path, name="run")
         self.moments: list[MachineStep] = []
         self.records: list[tuple[float, str, Record]] = []
         self.injected: list[tuple[float, str, str]] = []
-        self.links = Links(self.virtual, self.design.overlay, seed=config.seed, round_s=1.0)
-        nodes = self.design.nodes
+        self.links = Links(self.virtual, self.plan.overlay, seed=config.seed, round_s=1.0)
+        nodes = self.plan.nodes
         self.world = World(
-            {node: neighbors_of(self.design, self.design.overlay, node) for node in nodes},
-            CohortNodes(self.design, self.cohort, self.directory, "run"),
+            {node: neighbors_of(self.plan, self.plan.overlay, node) for node in nodes},
+            CohortNodes(self.plan, self.cohort, self.directory, "run"),
             Physics(
                 links=self.links,
                 outages=planned,

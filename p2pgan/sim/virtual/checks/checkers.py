@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final
 
 from p2pgan.gan.cohort import Trainees
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.record.rundir import RunDirectory
@@ -52,7 +52,7 @@ STANDARD: Final[tuple[Callable[[Ground], Invariant], ...]] = (
 
 
 def invariants_of(
-    plan: RunPlan, cohort: Trainees, directory: RunDirectory
+    plan: Plan, cohort: Trainees, directory: RunDirectory
 ) -> Iterator[Callable[[Ground], Invariant]]:
     """Yields constructors of the invariant checks that apply to this run, besides `STANDARD`."""
     trade, is_honest = plan.algorithm.traits.trade, not plan.attackers
@@ -109,17 +109,17 @@ class Checkers:
 
     def __init__(
         self,
-        design: RunPlan,
+        plan: Plan,
         *,
         replay: str,
         calm_s: float = math.inf,
         invariants: Iterable[Callable[[Ground], Invariant]] = (),
         followed: Iterable[str] | None = None,
     ) -> None:
-        self._followed = dict.fromkeys(design.nodes if followed is None else followed)
-        self._design, self._replay = design, replay
+        self._followed = dict.fromkeys(plan.nodes if followed is None else followed)
+        self._plan, self._replay = plan, replay
         self._makers = (*STANDARD, *invariants)
-        self._weather = OutageHistory(design.nodes, calm_s)
+        self._weather = OutageHistory(plan.nodes, calm_s)
         self.story = Story()
         self._ground: Ground | None = None
         self._invariants: list[Invariant] = []
@@ -130,7 +130,7 @@ class Checkers:
         """Sets up the invariant checks for the simulation `world`, which must not have run yet."""
         self._ground = Ground(
             world=world,
-            design=self._design,
+            plan=self._plan,
             weather=self._weather,
             story=self.story,
             replay=self._replay,
@@ -176,7 +176,7 @@ class Checkers:
         """Runs the periodic invariant checks, and schedules their next run."""
         assert self._ground is not None
         self._sweeps += 1
-        follows_all = len(self._followed) == len(self._design.nodes)
+        follows_all = len(self._followed) == len(self._plan.nodes)
         is_whole = follows_all or not self._sweeps % SWEEPS_PER_WHOLE
         for invariant in self._invariants:
             if is_whole or invariant.IS_LOCAL:

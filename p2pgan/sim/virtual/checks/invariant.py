@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Final, NoReturn
 
 from p2pgan.errors import CheckFailed
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.peer import PeerMachine
@@ -252,7 +252,7 @@ class Ground:
     """The state of a simulation that invariants inspect."""
 
     world: World
-    design: RunPlan
+    plan: Plan
     weather: OutageHistory
     story: Story
     replay: str
@@ -294,7 +294,7 @@ class Ground:
 
     def fail(self, node: str, *, expected: str, got: str) -> NoReturn:
         """Raises `CheckFailed` with the node's recent events and the replay command."""
-        seed = self.design.config.seed
+        seed = self.plan.config.seed
         error = CheckFailed(
             expected=expected,
             got=got,

@@ -3,10 +3,9 @@
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from p2pgan.node.members import timing_of
-from p2pgan.node.partial_views import has_partial_views
+from p2pgan.node.members import has_partial_views, timing_of
 from p2pgan.overlay.mending import adjacency_now
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.protocol.links.joins_and_deaths import GONE
 from p2pgan.protocol.links.neighborhood import GREET_AGAIN_MAX_S, REFUSED_S
 from p2pgan.protocol.membership.hyparview import SHUFFLE_TURNS
@@ -36,7 +35,7 @@ class LinksHeal(Invariant):
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
-        self._neighbors = {} if has_views(ground.design) else ground.world.neighbors
+        self._neighbors = {} if has_views(ground.plan) else ground.world.neighbors
 
     def sweep(self) -> None:
         ground = self.ground
@@ -89,11 +88,9 @@ class MemberTablesHeal(Invariant):
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
-        timing = timing_of(ground.design.config.membership, "off")
-        self._settled_s = None if timing is None or has_views(ground.design) else settled_s(timing)
-        self._components = [
-            frozenset(component) for component in ground.design.overlay.components()
-        ]
+        timing = timing_of(ground.plan.config.membership, "off")
+        self._settled_s = None if timing is None or has_views(ground.plan) else settled_s(timing)
+        self._components = [frozenset(component) for component in ground.plan.overlay.components()]
 
     def sweep(self) -> None:
         ground, settled_s = self.ground, self._settled_s
@@ -124,8 +121,8 @@ class MemberTablesHeal(Invariant):
                 self._fail(
                     node, f"`{row.node}` to be {'alive' if is_there else 'gone'}", f"`{row.state}`"
                 )
-        if ground.design.config.membership.mend:
-            for peer in sorted(adjacency_now(ground.design.overlay, (), gone)[node]):
+        if ground.plan.config.membership.mend:
+            for peer in sorted(adjacency_now(ground.plan.overlay, (), gone)[node]):
                 is_busy = peer not in component or ground.world.network.is_busy(node, peer)
                 if not is_busy and not machine.is_ready(peer):
                     self._fail(node, f"`{peer}` to be ready", "a link that is not ready")
@@ -140,13 +137,13 @@ def settled_s(timing: Timing) -> float:
     return HEALED_S + SUSPICIONS * timing.suspicion * timing.probe_s + NEWS_S
 
 
-def has_views(design: RunPlan) -> bool:
+def has_views(plan: Plan) -> bool:
     """Returns whether each simulated node knows only a changing subset of the other nodes.
 
     Such a subset is called a partial view, and needs failure detection to be on.
     """
-    is_watched = timing_of(design.config.membership, "off") is not None
-    return is_watched and has_partial_views(design)
+    is_watched = timing_of(plan.config.membership, "off") is not None
+    return is_watched and has_partial_views(plan)
 
 
 def active_views(world: World) -> dict[str, set[str]]:
@@ -185,10 +182,10 @@ class PartialViewsHeal(Invariant):
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
-        self._config = config = ground.design.config.membership
+        self._config = config = ground.plan.config.membership
         timing = timing_of(config, "off")
         self._settled_s = None
-        if timing is not None and has_views(ground.design):
+        if timing is not None and has_views(ground.plan):
             self._settled_s = HEALED_S + config.active * SHUFFLE_TURNS * timing.probe_s
         self._flaws: set[tuple[str, str, str]] = set()
 
@@ -209,7 +206,7 @@ class PartialViewsHeal(Invariant):
         ground = self.ground
         return ground.calm_s() > settled_s and not any(
             ground.now - ground.weather.last_s(node) <= settled_s or is_leaving(ground, node)
-            for node in ground.design.nodes
+            for node in ground.plan.nodes
         )
 
     def _found(self) -> set[tuple[str, str, str]]:

@@ -86,7 +86,7 @@ class BoundedWaits(Invariant):
             return
         alone_s = self._alone_s
         # The wait starts when a node was last seen training, and is polled in several parts.
-        wait_s = 2 * self.ground.design.config.daemon.final_wait_s + SLACK_S
+        wait_s = 2 * self.ground.plan.config.daemon.final_wait_s + SLACK_S
         if alone_s > wait_s:
             self.ground.fail(
                 node,
@@ -96,16 +96,16 @@ class BoundedWaits(Invariant):
 
     def _limit_s(self, node: str, phase: Phase) -> float:
         """Returns the seconds that `node` may stay in a protocol `phase` without progress."""
-        design, daemon = self.ground.design, self.ground.design.config.daemon
+        plan, daemon = self.ground.plan, self.ground.plan.config.daemon
         match phase:
             case Phase.GATHERING:
                 return daemon.wait_s
             case Phase.TRAINING:
-                most = MATURE_MAX if design.model.kind.traits.is_paced else CATCH_UP_MAX
-                rounds = most if design.is_paired else 1
-                return rounds * design.exchange_every * self.ground.world.iteration_s(node)
+                most = MATURE_MAX if plan.model.kind.traits.is_paced else CATCH_UP_MAX
+                rounds = most if plan.is_paired else 1
+                return rounds * plan.exchange_every * self.ground.world.iteration_s(node)
             case Phase.SWAPPING:
-                return REPEAT_S if design.is_paired else design.config.swap.wait_s
+                return REPEAT_S if plan.is_paired else plan.config.swap.wait_s
             case Phase.SETTLING:
                 return daemon.final_wait_s / PARTS_OF_WAIT
             case Phase.CONCLUDING | Phase.CONFIRMING:
@@ -120,7 +120,7 @@ class BoundedWaits(Invariant):
 def waited_s_of_all(ground: Ground) -> float:
     """Returns the seconds since the last partition, or any node's last fault, start or stop."""
     whole_s = ground.now - ground.weather.whole_since_s()
-    return min(whole_s, ground.quiet_s(*ground.design.nodes))
+    return min(whole_s, ground.quiet_s(*ground.plan.nodes))
 
 
 HELD_PER_NEIGHBOR: Final = 4
@@ -145,9 +145,9 @@ class BoundedMemory(Invariant):
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
-        design, self._neighbors = ground.design, ground.world.neighbors
-        pair_bytes = sum(design.codecs[net].bytes for net in NETS)
-        self._vector_bytes = max(pair_bytes, design.images_bytes)
+        plan, self._neighbors = ground.plan, ground.world.neighbors
+        pair_bytes = sum(plan.codecs[net].bytes for net in NETS)
+        self._vector_bytes = max(pair_bytes, plan.images_bytes)
         # Each network may be sent alone, and both may be sent together.
         self._queued_max = QUEUED_PER_NET * (len(NETS) + 1)
 
@@ -217,7 +217,7 @@ class LoadableCheckpoints(Invariant):
 
     def _check(self, node: str, path: Path) -> None:
         try:
-            load(path, self.ground.design.model)
+            load(path, self.ground.plan.model)
         except CheckpointError as error:
             self.ground.fail(node, expected="a checkpoint that can be loaded", got=f"{error}")
 

@@ -47,7 +47,7 @@ class CommonSums(Invariant):
     def _adds_up(self, step: MachineStep, record: schema.StatisticsShared) -> None:
         machine = self.ground.peer(step.node)
         for total in machine.totals():
-            words = [np.frombuffer(self.ground.design.sums(node), WORD) for node in total.nodes]
+            words = [np.frombuffer(self.ground.plan.sums(node), WORD) for node in total.nodes]
             if np.sum(words, axis=0, dtype=np.uint64).tobytes() != total.data:
                 self._fail(
                     step, "the exact sum of the statistics", f"a wrong total of {total.nodes}"
@@ -111,12 +111,12 @@ class Masses(Invariant):
 
     def __init__(self, ground: Ground, cohort: Trainees) -> None:
         super().__init__(ground)
-        (self._nets,) = ground.design.algorithm.groups
+        (self._nets,) = ground.plan.algorithm.groups
         self._vectors = {net: cohort.exchanged[net] for net in self._nets}
-        self._is_weighed = ground.design.config.virtual.train == "none"
-        self._rows = {node: index for index, node in enumerate(ground.design.nodes)}
-        nothing = self._numbers(ground.design.nodes[0]) * 0.0
-        self._own: dict[str, Amount] = dict.fromkeys(ground.design.nodes, nothing)
+        self._is_weighed = ground.plan.config.virtual.train == "none"
+        self._rows = {node: index for index, node in enumerate(ground.plan.nodes)}
+        nothing = self._numbers(ground.plan.nodes[0]) * 0.0
+        self._own: dict[str, Amount] = dict.fromkeys(ground.plan.nodes, nothing)
         """Each node's mass, now or when its process ended."""
         self._mixed_numbers: dict[str, Amount] = {}
         """Each node's parameters after its latest merge of mass; a last step changes them too."""
@@ -124,7 +124,7 @@ class Masses(Invariant):
         """Unmerged pieces, by exchange."""
         self._open: dict[str, Piece] = {}
         """Pieces whose senders await an answer, merged or not."""
-        self._given: dict[str, set[str]] = {node: set() for node in ground.design.nodes}
+        self._given: dict[str, set[str]] = {node: set() for node in ground.plan.nodes}
         """The exchanges whose holder each node has become; some may be merged by now."""
         self._taken: dict[str, dict[str, Piece]] = {}
         """The pieces that each node is mixing, by exchange."""
@@ -307,7 +307,7 @@ class Masses(Invariant):
         error = np.abs(np.sum(amounts, 0) - self._all)
         if error[0] > EXACT or error.max() > self._rounding:
             self.ground.fail(
-                self.ground.design.nodes[0],
+                self.ground.plan.nodes[0],
                 expected=f"a total weight of {self._all[0]:.9f} at the nodes and in flight",
                 got=f"an error of {error[0]:.3g}, and of {error.max():.3g} in the weighted sums",
             )
@@ -354,7 +354,7 @@ class Mixtures(Invariant):
 
     def __init__(self, ground: Ground, cohort: Trainees) -> None:
         super().__init__(ground)
-        self._rows = {node: index for index, node in enumerate(ground.design.nodes)}
+        self._rows = {node: index for index, node in enumerate(ground.plan.nodes)}
         self._vectors = {net: cohort.exchanged[net] for net in NETS}
         self._begun: dict[str, Begun] = {}
 
@@ -383,7 +383,7 @@ class Mixtures(Invariant):
             return
         mix, before = self._begun.pop(step.node)
         logged = dict(step.event.weights)
-        dropped = () if push_guard(self.ground.design) == "names" else step.event.out_of_line
+        dropped = () if push_guard(self.ground.plan) == "names" else step.event.out_of_line
         whole = [one for one in parts_of(mix) if one.exchange not in dropped]
         may_clip = isinstance(mix, do.GuardedMix) and mix.arrivals[0].purpose == "mix"
         for net in NETS:
@@ -411,11 +411,11 @@ class Mixtures(Invariant):
             return mix.own
         if any(one.exchange in mix.kept for one in swapped):
             return 0.0
-        kept = self.ground.design.config.swap.kept
+        kept = self.ground.plan.config.swap.kept
         return kept / (1 - kept) * sum(one.weight for one in swapped)
 
     def _numbers(self, arrival: Arrival, net: Net) -> Exact:
-        return part(self.ground.design, arrival, net).numpy().astype(np.float64)
+        return part(self.ground.plan, arrival, net).numpy().astype(np.float64)
 
     def _check_weights(
         self,

@@ -34,7 +34,7 @@ def ground_of(now: float, down: str = "", **settings) -> Ground:
     )
     weather = OutageHistory(design.nodes, 0.0)
     return Ground(
-        world=world, design=design, weather=weather, story=Mock(), replay="", followed=design.nodes
+        world=world, plan=design, weather=weather, story=Mock(), replay="", followed=design.nodes
     )
 
 

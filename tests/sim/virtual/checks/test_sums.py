@@ -220,7 +220,7 @@ def test_a_secure_sum_is_exact_large_enough_and_apart_from_all_others(totals, co
         return np.array([int(number)], WORD).tobytes()
 
     ground = ground_of(0)
-    ground.design = SimpleNamespace(config=ground.design.config, sums=words)
+    ground.plan = SimpleNamespace(config=ground.plan.config, sums=words)
     ground.peer("0").totals.return_value = [
         SimpleNamespace(nodes=tuple(nodes), data=words(total)) for nodes, total in totals.items()
     ]

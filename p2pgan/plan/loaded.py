@@ -1,6 +1,6 @@
 """A prepared run: its shards, initial networks and random streams, and cohorts to train.
 
-Simulator and daemons prepare their experiment here, from the same streams, so that a node gets the
+Simulator and daemons prepare their plan here, from the same streams, so that a node gets the
 same shard, initial weights, batches and latents in both.
 """
 
@@ -39,7 +39,7 @@ from p2pgan.plan import own_step
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.plan.inheritance import earlier_config
 from p2pgan.plan.placement import Placement, placement_of
-from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.scoring import Scoring
 from p2pgan.plan.single import LossScoring
 from p2pgan.plan.slots import moves_of
@@ -49,7 +49,7 @@ from p2pgan.user_code import identity, is_own
 
 
 @dataclass(frozen=True)
-class Experiment(RunPlan):
+class LoadedPlan(Plan):
     """A run that is ready to train: its resolved settings, model, overlay and loaded images.
 
     `shards` maps each node id to the indices of its training images in `dataset`. In centralized
