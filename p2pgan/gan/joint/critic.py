@@ -207,5 +207,6 @@ def _resampling(side: int, zooms_B: Tensor, shifts_B: Tensor) -> Tensor:
     steps, pixels = (torch.arange(count, device=zooms_B.device) + 0.5 for count in (SIDE, side))
     centers = (side * (starts_B1 + lengths_B1 * steps / SIDE)).clamp(0.5, side - 0.5)
     distances = (centers[..., None] - pixels) / max(1, side / SIDE)
-    weights: Tensor = distances.sinc() * (distances / 2).sinc() * (distances.abs() < 2)
-    return weights / weights.sum(2, keepdim=True)
+    weights = distances.sinc() * (distances / 2).sinc() * (distances.abs() < 2)
+    matrices: Tensor = weights / weights.sum(2, keepdim=True)
+    return matrices
