@@ -268,13 +268,14 @@ class Planner:
                 )
 
     def _check_effects(self, base: RunConfig, new: Sequence[PlannedRun], grid: Grid) -> None:
-        """Raises `ConfigError` for settings that the tables would name although no run has them."""
+        """Raises `ConfigError` for settings that no run has, or that set the scores apart."""
         for name in grid.variants:
             if runs := [run for run in new if run.cell.variant == name]:
                 _check_variant(name, runs, grid)
         if self._stored.cells:
             return
         for key in grid.vary:
+            _check_keeps_scorer(key, f"--vary {key}")
             _check_effect(key, new, grid)
         if self.sources.is_stored:  # a stored run lists every key, also those of its own clock
             chosen = [*flat(dataclasses.replace(self.sources, file=None).given())]
@@ -370,9 +371,21 @@ def _on_clock(runs: Sequence[PlannedRun], grid: Grid) -> list[RunConfig]:
     return [run.config for run in runs if run.cell.clock == grid.clock] or [runs[0].config]
 
 
+def _check_keeps_scorer(key: str, at: str) -> None:
+    """Raises `ConfigError` if the setting in which runs differ is their scorer."""
+    if key == "score.scorer":
+        raise ConfigError(
+            message="the runs of a comparison need the same scorer, since each has its own scale",
+            at=at,
+            hint="choose one for all runs with `--set score.scorer=NAME`, and rate a finished run "
+            "by another with `p2pgan score RUN --scorer NAME`",
+        )
+
+
 def _check_variant(name: str, runs: Sequence[PlannedRun], grid: Grid) -> None:
     """Raises `ConfigError` if a setting of the variant cannot change any of its runs."""
     for key in sorted(flat(grid.variants[name]).keys() - {"algorithm", TOTAL_BATCH}):
+        _check_keeps_scorer(key, f"variant `{name}`")
         reasons = [[*compatibility.idle(run.config, run.cell.clock, [key])] for run in runs]
         if all(reasons):
             raise ConfigError(

@@ -149,6 +149,7 @@ def test_only_a_diverged_run_is_called_so():
             "--algorithms md-gan --vary model=mlp-digits,mixture-8-gray-x3 -i 2",
             "in the run `md-gan",
         ),
+        ("--algorithms gossip --vary score.scorer=random,resnet18 -i 2", "the same scorer"),
         ("--data nowhere", "no such file or folder"),
         ("--nodes 2 -i 2", "number of site folders is 3"),
         ("--draw-only", "leave out --data"),

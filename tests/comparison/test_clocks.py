@@ -280,6 +280,14 @@ def test_a_setting_of_the_other_clock_is_refused_from_any_source(tmp_path, sourc
         p2pgan.compare(**arguments, **SMALL, nodes=2)
 
 
+def test_a_variant_with_its_own_scorer_is_refused(tmp_path):
+    variants = {"mine": {"algorithm": "gossip", "score": {"scorer": "random"}}}
+    table = {"about": "", "grid": {"algorithms": ["gossip", "mine"], "variants": variants}}
+    (tmp_path / "mine.toml").write_text(tomli_w.dumps({"recipe": table}))
+    with pytest.raises(ConfigError, match=r"need the same scorer.* at variant `mine`"):
+        p2pgan.compare(recipe=tmp_path / "mine.toml", **SMALL, nodes=2)
+
+
 def test_a_variant_with_a_setting_that_its_algorithm_ignores_is_refused(tmp_path):
     variants = {"half": {"algorithm": "gossip", "fl": {"fraction": 0.5}}}
     table = {"about": "", "grid": {"algorithms": ["gossip", "half"], "variants": variants}}
