@@ -108,10 +108,15 @@ class Critic:
         self._pieces: list[tuple[int, np.ndarray]] = []
         """The real images that are not yet described, each piece with its first view's number."""
 
+    @property
+    def has_begun(self) -> bool:
+        return self._studied > 0
+
     def study(self, examples: Examples, network: Network, trained: int) -> None:
         """Describes further real images, for as long as the critic would take on `trained` ones.
 
-        All at once they would hold up a round. Only a resumed run catches up at once.
+        All at once they would hold up a round. Only a resumed run catches up at once, and so does a
+        site whose images change within the same classes, because a checkpoint may fall between.
         """
         if examples is not self._examples:
             self._begin(examples, network)
@@ -132,7 +137,7 @@ class Critic:
         least = max(examples.least, _PATIENTS_MIN)
         indices = examples.evenly_by_patient(np.random.default_rng(0), _VIEWS, least)
         labels = np.unique(examples.labels[indices]).tolist()
-        if self._examples is not None or labels != self._labels:
+        if labels != self._labels:
             self._studied = self._seen = 0
         self._examples, self._network, self._labels = examples, network, labels
         self._real = [Moments(len(labels)) for _ in self._transports]

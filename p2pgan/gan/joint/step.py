@@ -284,7 +284,8 @@ class JointTask:
             weights, sizes_KS = descent.named(tensors), recordable(table.sizes_KS1)[..., 0]
             learner.taught = taught_clusters(learner.examples, weights, sizes_KS, rngs[0])
         is_ripe = not is_warming_up and table.iterations() * self.batch >= critic.START
-        if is_ripe and learner.examples.recipe.has_critic:
+        # A mean with a younger generator lowers the iterations again.
+        if (is_ripe or learner.critic.has_begun) and learner.examples.recipe.has_critic:
             learner.critic.study(learner.examples, self.dino(), count * self.batch)
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
         found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])

@@ -107,6 +107,17 @@ def test_a_restored_critic_goes_on_exactly(stop):
     assert packed(resumed) == packed(whole)
 
 
+@pytest.mark.parametrize("stop", [3, 12])
+def test_a_resume_is_exact_when_a_pooled_class_is_admitted_next(stop):
+    whole, before, after = Critic(), examples_of([30, 30]), examples_of([30, 30, 5])
+    for seed in range(stop):
+        iteration(whole, before, seed)
+    resumed = restored(Critic(), unpacked(packed(whole), "cpu"))
+    for seed in range(stop, stop + 12):
+        assert iteration(resumed, after, seed)[2].equal(iteration(whole, after, seed)[2])
+    assert packed(resumed) == packed(whole)
+
+
 @pytest.mark.parametrize("is_resumed", [False, True])
 def test_a_site_with_other_classes_begins_anew(is_resumed):
     one, new, later = Critic(), Critic(), examples_of([30, 0, 30])

@@ -280,6 +280,18 @@ def test_the_second_critic_changes_the_steps_once_it_has_studied(plan, monkeypat
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("early_critic")
+def test_a_resume_keeps_the_critic_when_a_mean_has_made_the_generator_younger(plan, monkeypatch):
+    whole, resumed = (plan.cohort(plan.nodes[:1], threads=1) for _ in range(2))
+    whole.train(8)
+    monkeypatch.setattr(critic, "START", 10**6)
+    resumed.restore(0, whole.state(0))
+    for cohort in (whole, resumed):
+        cohort.train(2)
+    assert torch.equal(whole.vectors["G"], resumed.vectors["G"])
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("early_critic")
 def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch):
     monkeypatch.setattr(joint_step, "_UNPAIRED_FROM", 18)
     monkeypatch.setattr(joint_step, "_UNPAIRED_BY", 36)
