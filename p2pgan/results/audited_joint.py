@@ -81,7 +81,7 @@ def critic_features(config: RunConfig, images: ImagesU8) -> Tensor:
     network, features = critic.frozen_dino(weights, torch.device("cpu"), config.train.precision), []
     for piece in np.split(images, range(_AT_ONCE, len(images), _AT_ONCE)):
         seen = functional.interpolate(
-            torch.from_numpy(to_float(piece)), critic.SIDE, mode="bicubic"
+            torch.from_numpy(to_float(piece)), critic.SIDE, mode="bicubic", antialias=True
         )
         taps = network(seen)
         features.append(torch.cat([taps[-1][:, 0], *(one[:, 1:].mean(1) for one in taps)], 1))

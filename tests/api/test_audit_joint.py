@@ -11,7 +11,9 @@ from p2pgan.api.generators import choose
 from p2pgan.api.planning import Request, plan_run
 from p2pgan.api.simulation import simulated
 from p2pgan.api.sources import Sources
+from p2pgan.config.run import RunConfig
 from p2pgan.results import saved
+from p2pgan.results.audited_joint import critic_features
 from p2pgan.results.evaluation import Worth
 
 SETTINGS = (
@@ -61,3 +63,12 @@ def test_the_attacks_on_an_untrained_prior_and_discriminator_find_only_planted_l
     assert [(row["controls"], row["outcome"] == "leak") for row in of_critic] == [(30, False)] * 2
     assert "discriminator" in document["answers"]["left"]
     assert any("rounded number" in row["what"] for row in document["left"])
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_the_attacks_in_the_critics_features_see_every_row_of_a_large_image():
+    images = np.full((13, 1, 256, 256), 128, np.uint8)
+    for row in range(12):
+        images[1 + row, :, 100 + row] = 255
+    plain, *lined = critic_features(RunConfig(), images)
+    assert all((one - plain).abs().max() > 1e-3 for one in lined)
