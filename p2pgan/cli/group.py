@@ -1,5 +1,6 @@
 """Builds command groups with help in sections and uniform errors for bad options and values."""
 
+import copy
 import re
 from collections.abc import Callable, Collection
 from functools import partial
@@ -132,7 +133,9 @@ def _instead_of(flag: str, command: Any, offered: Collection[str]) -> str:
 
 def _value_name(parameter: Any, context: Any) -> str:
     """Returns a value's placeholder in the help, such as `int range`, `PATH` or `auto|cpu|cuda`."""
-    label = parameter.get_help_record(context)[0]
+    shown = copy.copy(parameter)
+    shown.hidden = False  # a hidden option has no row in the help
+    label = shown.get_help_record(context)[0]
     return re.sub(r"^(-[\w-]+[, /]*)+", "", label).strip("<>")
 
 

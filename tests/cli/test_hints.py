@@ -34,6 +34,17 @@ def test_another_command_says_where_such_an_option_belongs(line, hint):
     assert hint in CliRunner().invoke(app, line.split()).stderr
 
 
+@pytest.mark.parametrize("command", ["train", "data check ."])
+@pytest.mark.parametrize("option", ["--final", "--batch-size", "--exchange-epochs"])
+def test_a_bad_value_is_refused_alike_if_the_help_hides_its_option(command, option):
+    hidden, listed = (
+        CliRunner().invoke(app, [*name.split(), option, "many"]).exception
+        for name in (command, "simulate")
+    )
+    assert isinstance(hidden, ConfigError)
+    assert str(hidden) == str(listed)
+
+
 def test_python_users_read_the_arguments_for_the_options_in_an_error():
     with pytest.raises(DataError) as failure:
         p2pgan.simulate(nodes=200, progress=False)
