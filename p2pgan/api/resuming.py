@@ -66,11 +66,11 @@ class Resumed(NamedTuple):
         except DataError as error:
             if ({*error.settings.values(), error.at} & {*keys()}) <= {*LENGTH, *ROUNDING, *FREE}:
                 raise
+            hint = f"start a new run with `--from {shell_word(self.directory.path)}`"
             raise DataError(
                 message=f"cannot resume with the run's settings: {error.changed(hint='')}",
                 at="",
-                hint=f"start a new run with `--from {shell_word(self.directory.path)}`, and for "
-                f"that one {error.hint}",
+                hint=f"{hint}, and for that one {error.hint}" if error.hint else hint,
             ) from None
         if minutes and start_s is not None and isinstance(plan, LoadedPlan):
             for line in Forecast.of(plan).lines_in(minutes, self.config.iterations, start_s):

@@ -354,4 +354,4 @@ def too_short(
         f"warning: the time is too short for the {ITERATIONS_MIN} iterations that images need to "
         f"become recognizable; give at least `--minutes {enough}`"
     )
-    return [warning if done or is_virtual else f"{warning}, or a smaller `--size`"]
+    return [warning if done or is_virtual else f"{warning}, or a smaller `--set size=N`"]

@@ -145,4 +145,4 @@ def test_a_smaller_size_is_not_advised_in_virtual_time(begun):
     config, said = with_settings(begun("train north -i 2"), {"minutes": 0.001}), []
     brief(prepare(config, Path()), said.append, is_virtual=True)
     assert "too short" in said[-1]
-    assert "--size" not in said[-1]
+    assert "size=" not in said[-1]

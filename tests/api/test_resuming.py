@@ -1,6 +1,7 @@
 """Long runs as users meet them: resumed, trained on, begun from networks, ended early."""
 
 import itertools
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -8,7 +9,8 @@ import tomli_w
 import torch
 
 import p2pgan
-from p2pgan.api.resuming import resumed
+from p2pgan.api.resuming import Resumed, resumed
+from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import merge, nested
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.checkpoint import load
@@ -207,6 +209,14 @@ def test_daemons_do_not_resume_as_a_simulation(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::UserWarning")
+def test_a_refusal_without_advice_of_its_own_ends_with_the_new_run(tmp_path, monkeypatch):
+    refusal = p2pgan.DataError(message="the table is empty", at="site.labels")
+    monkeypatch.setattr("p2pgan.api.resuming.prepared", Mock(side_effect=refusal))
+    old = Resumed(RunDirectory(tmp_path), RunConfig(), "lockstep", is_over=False, notes=[])
+    with pytest.raises(p2pgan.DataError, match=r"start a new run with `--from [^`]*`\)$"):
+        old.start("lockstep")
+
+
 def test_a_run_whose_images_are_refused_today_is_not_advised_a_setting_that_it_keeps(tmp_path):
     write_shaded(tmp_path / "few", "dark", count=6, side=8)
     settings = {"iterations": 2, "batch_size": 2, "site": {"min_patients": 3}}

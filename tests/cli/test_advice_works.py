@@ -98,7 +98,7 @@ SITUATIONS = [
     Situation(f"{NODE} --dataset folder:sites/a --batch-size 4", "`--data`", "--data sites/a",
               "--dataset folder:sites/a", OVERLAY),
     Situation(f"{NODE} --data wide --set site.aspect=1:1", "--set site.fit=pad", before=OVERLAY),
-    Situation("score r --data wide", "`--set site.fit=pad`",
+    Situation("score r --data wide", "a run with `--set site.fit=pad`",
               "train wide -i 2 --set site.fit=pad", before="train sites/a -i 2 --out r"),
     Situation("score r --node 0", "--copies", before="train sites/a -i 2 --out r"),
     Situation("sample r --count 2 --out old.npy", "--force", before="train sites/a -i 2 --out r"),
@@ -177,10 +177,11 @@ def command_of(line):
 def foreign_options(command, said):
     """Returns the options in backticks, outside whole command lines, that the command lacks.
 
-    A command that uses a stored run answers `--set` with a hint.
+    It may name `--set` for another run, if it says so.
     """
     offered = {flag for one in COMMANDS[command].params for flag in one.opts}
-    return set(re.findall(r"(?:`|at )(--[a-z-]+)", said)) - offered - {"--set"}
+    said = re.sub(r"a (run with|new run [^`]*) `--set", "", said)
+    return set(re.findall(r"(?:`|at )(--[a-z-]+)", said)) - offered
 
 
 @pytest.mark.slow

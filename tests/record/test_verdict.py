@@ -103,7 +103,7 @@ def test_shards_are_uneven_by_size_or_by_classes_beyond_chance(shards, wanted):
 
 def test_a_time_limit_that_is_too_short_names_one_that_suffices():
     assert too_short(2, 100, done=200) == []
-    assert too_short(2, 100)[0].endswith("`--minutes 6`, or a smaller `--size`")
+    assert too_short(2, 100)[0].endswith("`--minutes 6`, or a smaller `--set size=N`")
     assert too_short(2, 100, done=100, other_s=30)[0].endswith("`--minutes 5`")
 
 

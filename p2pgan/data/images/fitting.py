@@ -51,14 +51,16 @@ _FLAT: Final = 32
 _NOTES: Final = {
     "transparent": "{} have a fourth channel that is read as transparency, which becomes white",
     "fourth": "warning: {} have a fourth channel that is not transparency; it is ignored",
-    "cropped": "warning: {} lose over a quarter to cropping; `--set site.fit=pad` keeps all",
+    "cropped": "warning: {} lose over a quarter to cropping; a run with `--set site.fit=pad` "
+    "keeps all",
     "padded": "{} get narrow black borders, as their proportions are not the run's (`site.fit`)",
     "much padded": "warning: {} have other proportions than the run (`site.aspect`), and get wide "
-    "black borders that the model learns; `--set site.fit=stretch` fills them",
+    "black borders that the model learns; a run with `--set site.fit=stretch` fills them",
     "extended": "{} are widened with more of their black background, to the run's proportions",
     "distorted": "{} are stretched a little, to the run's proportions (`site.fit`)",
     "much distorted": "warning: {} have other proportions than the run (`site.aspect`), and are "
-    "stretched by over a third; `--set site.fit=pad` keeps their shapes between black borders",
+    "stretched by over a third; a run with `--set site.fit=pad` keeps their shapes between black "
+    "borders",
     "soft": "{} have masks with soft edges, whose pixels get the nearest label",
     "foreign": "warning: {} have masks with soft edges whose thin lines or dots match no label, "
     "and may be misread; list all labels in `mask_labels`, or save the masks with exact values",
@@ -122,7 +124,7 @@ class FittedImages:
     """How the images of arrays were fitted, until their masks have followed."""
     sequences: Sequences = field(default_factory=dict)
     mask_marks: frozenset[str] = frozenset()
-    """What the masks held, in the notation of `_mask_agreement`."""
+    """What the masks held, as the marks of `mask_survey.py`."""
 
     def without(self, skipped: Mapping[str, Sequence[int]]) -> "FittedImages":
         """Removes the images at some places, given by kind, and counts them. It reuses `pixels`."""
