@@ -1,7 +1,7 @@
 """Loads and names the networks, algorithms, rules and losses that a user writes in Python.
 
 A *source* says where code is: `FILE.py:NAME` or `package.module:NAME`. It is loaded only if the
-user of this process has named it (`run.own_code.loading`), and is then kept in a `Registry` under
+user of this process has named it (`plan.own_code.loading`), and is then kept in a `Registry` under
 an *own name*, `own-LABEL-DIGEST`. Configurations, logs and messages hold own names, which have no
 path. Looking a name up never loads anything, so neither a peer nor a stored run can make a node run
 code.

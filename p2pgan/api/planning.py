@@ -2,8 +2,9 @@
 
     Sources ──Request.of──▶ Request ──choose_settings──▶ settings ──prepared──▶ plan
 
-`plan_run` takes these steps for every command and Python call, for all nodes or for one daemon.
-Simulators and daemons run the plan as it is.
+`plan_run` takes these steps for a new run of all nodes, and for one daemon. Simulators and daemons
+run the plan as it is. A resumed simulation takes only the last step. A comparison takes the steps
+one by one, since it chooses some settings across its runs.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -239,15 +240,16 @@ def _in_time(
         if config.minutes and is_fresh and plan.system.is_owner(daemon.node):
             values = fewer_scorings(plan, plan.limit_s, given)
         return _with(plan, values), None, values
-    is_supervised = request.clock == "daemons" and not is_built_in(config)
-    if not (minutes := config.minutes if is_supervised else request.minutes):
+    # `up` keeps its time limit in the settings, and its daemons share this machine's cores.
+    is_up = request.clock == "daemons" and not is_built_in(config)
+    if not (minutes := config.minutes if is_up else request.minutes):
         return plan, None, ()
     forecast = Forecast.of(plan)
     if batch := smaller_batch(forecast, 60 * minutes, given):
         smaller = prepared(with_settings(config, batch), request.clock)
         assert isinstance(smaller, LoadedPlan)
         plan, forecast = smaller, Forecast.of(smaller)
-    if is_supervised:
+    if is_up:
         values = fewer_scorings(plan, plan.limit_s, given, is_one_node=False)
     else:
         values = length_in_time(forecast, minutes, given, say)

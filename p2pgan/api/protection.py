@@ -1,7 +1,7 @@
 """What protects a site: the terms that it is told, and the checks that they never get weaker.
 
-Its notes outlast the folders of its runs. They are in the user's folder for the state of programs,
-and only that user can read them.
+A site remembers them in a `Note`, which outlasts the folders of its runs. Notes are in the user's
+folder for the state of programs, and only that user can read them.
 """
 
 import hashlib

@@ -81,7 +81,7 @@ class OwnImages:
     repeats: int = 0
     """How many of the last test images are training images, because too few could be spared."""
     mask_marks: frozenset[str] = frozenset()
-    """What the masks hold, in the notation of `_mask_agreement`."""
+    """What the masks hold, as the marks of `mask_survey.py`."""
     sequences: Sequences = field(default_factory=dict)
 
 

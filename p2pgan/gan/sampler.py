@@ -59,7 +59,7 @@ class Sampler:
     """The proportions of the images. `None` leaves them as the networks see the real ones, which
     every comparison with those needs."""
     has_masks: bool = False
-    """Whether the images have further channels for any masks; see `_masked.py`."""
+    """Whether the images have further channels for any masks; see `Masked`."""
     are_copies: Callable[[Floats], np.ndarray] | None = None
     """Returns a mask of the images that are left out, since they may copy a training image."""
 

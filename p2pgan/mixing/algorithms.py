@@ -79,9 +79,9 @@ class Traits(NamedTuple):
     system: SystemName = "peers"
     is_tuned: bool = True
     """False if the family exchanges discriminators, feedback or images. It then gets other tuned
-    defaults (`run.defaults`)."""
+    defaults (`plan.defaults`)."""
     keeps: str = ""
-    """The properties from `run.components` that the family's exchanges preserve. All others count
+    """The properties from `plan.components` that the family's exchanges preserve. All others count
     as lost."""
     needs: str = "member_table"
 
@@ -202,7 +202,7 @@ class Algorithm:
     def kinds(self) -> frozenset[str]:
         """Tags that describe this algorithm: its family, and features such as `asynchronous`.
 
-        `run.compatibility` uses the tags to decide which settings the algorithm cannot be used
+        `plan.compatibility` uses the tags to decide which settings the algorithm cannot be used
         with.
         """
         special = {

@@ -1,4 +1,8 @@
-"""Encodes, decodes, checks and forges the values in the vectors that nodes exchange."""
+"""Encodes, decodes, checks and forges the values in the vectors that nodes exchange.
+
+State machines treat them as opaque bytes. In sparse gossip, `Differences` encodes them for each
+neighbor, and the `reason` of an acknowledgment tells the sender which copy the receiver keeps.
+"""
 
 import math
 from collections.abc import Callable, Hashable, Mapping, Sequence

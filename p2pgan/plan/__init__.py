@@ -1,5 +1,5 @@
-"""The parts of a run that all simulators and daemons share.
+"""Turns settings and images into a run's plan, which all simulators and daemons share.
 
-`prepare` checks a configuration and builds an `LoadedPlan`, `start` creates the run directory,
-`round` and `scoring` are used during training, and `results` reads a finished run.
+`resolver` chooses the defaults, and `prepare` checks the settings and builds a `LoadedPlan`.
+`start` creates the run directory, and `merging` and `scoring` are used during training.
 """

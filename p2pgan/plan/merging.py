@@ -41,7 +41,7 @@ Details = dict[str, Any]
 
 
 def mixer_of(plan: Plan, net: Net, start_V: Tensor, merit: MeritFunction) -> Mixer:
-    """Builds the mixer for one network of one node. `mixing.mixers.mixer` has the arguments."""
+    """Builds the mixer for one network of one node. `mixing.robust.mixer` has the arguments."""
     return mixer(plan.config.robust, net, start_V, merit)
 
 

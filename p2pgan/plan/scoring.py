@@ -2,7 +2,7 @@
 
 Every metric draws its images and latents from its own stream, which restarts at each call. A curve
 therefore shows changes in the generator and not sampling noise, and scoring does not affect
-training. All nodes are scored on the same latents (`_draws.py`).
+training. All nodes are scored on the same latents (`draws.py`).
 
 Shape letters: P values of a network, K generated images, M real ones, C H W image.
 """

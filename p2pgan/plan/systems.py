@@ -54,7 +54,7 @@ class System:
     consensus_nets: ClassVar[tuple[Net, ...]] = NETS
     """The networks that nodes keep between rounds, and that therefore have a consensus distance."""
     best_settings: ClassVar[Mapping[str, float]] = {"train.ema": 0.997}
-    """The moving average that `run.defaults` sets for new runs, unless a coordinator averages."""
+    """The moving average that `plan.defaults` sets for new runs, unless a coordinator averages."""
 
     def overlay(self) -> Overlay:
         """Returns the graph of the nodes that hold data, without any coordinator.

@@ -1,6 +1,6 @@
 """The common sum: nodes add up statistics of their test images without revealing their own.
 
-`mixing.common_sum` has the masks, and explains why a node reveals only one key. This module chooses
+`mixing.secure_sum` has the masks, and explains why a node reveals only one key. This module chooses
 the participants and spreads the parts.
 
 Each node floods a row: whether it takes part, the roster that it has masked its sums for, and

@@ -101,7 +101,7 @@ class MaskSurvey:
     """What the masks of a site hold."""
 
     marks: frozenset[str]
-    """Their values in the notation of `_mask_agreement`."""
+    """Their values as marks, whose notation is listed below."""
     is_blended: bool = False
     """Whether lossless masks have soft edges."""
     solids: tuple[int, ...] = ()

@@ -112,7 +112,7 @@ def are_patients(tree: ImageTree) -> bool:
     """Returns whether `site.together=folder` means the folders that `tree` has taken for classes.
 
     Otherwise it means their subfolders. It cannot if there are none, or if they repeat a few words,
-    such as `left` and `right`. In a private run, `_patients` judges each image on its own.
+    such as `left` and `right`. In a private run, `patients.py` judges each image on its own.
     """
     rules = tree.rules
     if not (rules.together == "folder" and _has_class_folders(tree)):
@@ -306,7 +306,7 @@ class Survey(NamedTuple):
     """The values of `site.aspect` and `site.units` that suit them."""
     color_share: float = 0.0
     mask_marks: frozenset[str] = frozenset()
-    """What their masks hold, in the notation of `_mask_agreement`."""
+    """What their masks hold, as the marks of `mask_survey.py`."""
 
     def _in_form_of(self, other: "Survey") -> "Survey":
         return self._replace(shape=other.shape, aspect=other.aspect, units=other.units)

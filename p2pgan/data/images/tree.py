@@ -1,7 +1,7 @@
 """Lists the images of a folder or archive, and reads class, split and group from subfolders.
 
-Skipped files are counted, and ambiguous folder structures are errors. `_layout` finds the split,
-and `_masks` finds further masks.
+Skipped files are counted, and ambiguous folder structures are errors. `layout.py` finds the split,
+and `masks.py` finds further masks.
 """
 
 import io

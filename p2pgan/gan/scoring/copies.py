@@ -1,6 +1,6 @@
 """Judges whether samples copy training images, at a known rate of false alarms.
 
-`_search.py` gives each image a ratio, which is near 0 for a copy. Real images of patients that the
+`search.py` gives each image a ratio, which is near 0 for a copy. Real images of patients that the
 search does not contain show which ratios occur by chance.
 
 Shape letters: K query images, M training images, F features, J patients, N real images that are no

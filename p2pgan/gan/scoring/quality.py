@@ -27,7 +27,7 @@ from p2pgan.gan.scoring.search import DUPLICATE_MAX, Search, are_duplicates
 # Detection of copied training images.
 #
 # Held-out images come more or less near to a training image. A generated image that comes nearer
-# than nearly all of them counts as a copy. Nearness is the ratio of `_search.py`.
+# than nearly all of them counts as a copy. Nearness is the ratio of `search.py`.
 #
 # Shape letters: K generated images, M test images.
 

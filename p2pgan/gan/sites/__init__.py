@@ -1,4 +1,4 @@
 """The `joint-` models, whose generator tells the sites' images apart.
 
-Other code asks the interface in `_family.py`.
+Other code asks the interface in `family.py`.
 """

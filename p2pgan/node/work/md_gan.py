@@ -1,7 +1,7 @@
 """Implements MD-GAN's coordinator, with the generator, and workers, with discriminators.
 
 Source: thesis, section 5.2. Steps, draws and rules are shared with the simulator: `gan.md_gan`,
-`run.md_gan`, `mixing.md_gan`.
+`plan.md_gan`, `mixing.coordinator`.
 """
 
 import math

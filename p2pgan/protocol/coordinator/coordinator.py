@@ -6,8 +6,8 @@ silent for `lost_after_s` and for several deadlines counts as lost until it answ
 there is an estimate, only a broken connection makes a worker count as lost. If there is no worker
 to ask or to wait for, the coordinator stops after `alone_s`.
 
-Under a time limit, a round ends soon after the fastest workers have answered (see `_pace`). The
-coordinator's clock is the run's, and the round that is open when the time is over is dropped.
+Under a time limit, a round ends soon after the fastest workers have answered (see `WorkerPace`).
+The coordinator's clock is the run's, and the round that is open when the time is over is dropped.
 
 A round ends with a record, then scores and a checkpoint if they are due. After a restart, workers
 see the new boot and drop the requests of the previous one.
