@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 from p2pgan.api.briefing import Forecast, brief
 from p2pgan.api.comparing import timed
 from p2pgan.cli.app import app
+from p2pgan.gan.joint import critic
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -70,7 +71,9 @@ def test_a_time_limit_is_filled_with_the_batch_that_suits_it(begun, command, fit
     config = begun(f"{COMMANDS[command]} --minutes {seconds / 60}")
     assert config.batch_size == batch
     assert config.iterations < 350 or "too short" not in begun.output
-    assert config.iterations == pytest.approx(seconds / ITERATION_S[batch], abs=8)
+    slower = max(0, config.iterations - critic.START // batch)
+    effort = config.iterations + (critic.SLOWDOWN - 1) * slower
+    assert effort == pytest.approx(seconds / ITERATION_S[batch], abs=8)
 
 
 @pytest.mark.slow

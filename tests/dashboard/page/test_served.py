@@ -62,7 +62,7 @@ import sys
 from pathlib import Path
 from p2pgan.dashboard import server
 listening = server.listen("127.0.0.1", 0)
-server.listen = lambda host, port: listening
+server.listen_as_usual = lambda host: listening
 url = f"http://hub.localhost:{listening.getsockname()[1]}/user/ada/proxy/"
 server.serve([Path(sys.argv[1])], "127.0.0.1", 0, lambda url: print(url, flush=True), url)
 """
