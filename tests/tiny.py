@@ -9,6 +9,7 @@ from pkgutil import resolve_name
 
 import pytest
 
+from p2pgan.gan.joint import critic
 from p2pgan.gan.scoring import resnet
 
 _WIDTH = 4
@@ -50,6 +51,8 @@ def patched(values):
     with pytest.MonkeyPatch.context() as patch:
         for name, value in values.items():
             patch.setattr(name, value)
+        # The critic's network is loaded for one size.
+        patch.setattr(critic, "frozen_dino", cache(critic.frozen_dino.__wrapped__))
         yield
 
 

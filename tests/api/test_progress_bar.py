@@ -17,7 +17,7 @@ COSTS = {"train_s": 8.04, "exchange_s": 0.5, "score_s": 2.0, "log_s": 0.1}
 class Standing:
     """A simulation as far as the bar looks at it."""
 
-    class experiment:  # noqa: N801
+    class plan:  # noqa: N801
         config = RunConfig(dataset="sites:three", batch_size=8)
         shards: ClassVar = {"a": range(300), "b": range(300), "c": range(300)}
         rounds = 4

@@ -130,7 +130,7 @@ def test_saving_again_replaces_the_file_and_leaves_no_part(path):
 
 def test_a_disk_that_refuses_is_one_clear_error(tmp_path):
     (tmp_path / "file").write_text("")
-    with pytest.raises(CheckpointError, match="--out"):
+    with pytest.raises(CheckpointError, match="choose another path"):
         save(tmp_path / "file" / "checkpoint.safetensors", some_checkpoint(), DIGITS)
 
 

@@ -17,7 +17,7 @@ from p2pgan.daemon import control
 from p2pgan.daemon.http import HealthServer
 from p2pgan.daemon.joining import grown, newcomer, settings_of
 from p2pgan.daemon.network.keys import AUTHORIZED, Keyring
-from p2pgan.errors import P2PGanError, RemoteProtocolError
+from p2pgan.errors import OverlayError, P2PGanError, RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint, encode, load
 from p2pgan.gan.layers import Linear
 from p2pgan.gan.model import Model
@@ -35,6 +35,7 @@ from p2pgan.protocol.links.charter import read as read_charter
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Inquire, Invitation
 from p2pgan.record.reader import read as read_log
 from p2pgan.seeds import stream
+from p2pgan.text.decoding import decode
 from tools.fuzz import dialogue, samples
 from tools.fuzz.mutation import JSON, MSGPACK, Form
 
@@ -124,7 +125,7 @@ def overlay(data: bytes, *, form: str) -> None:
     """An overlay's file; what can be read can be written, and read again."""
     parse = overlay_files.FORMATS[form].parse
     assert parse is not None, "a format that is read"
-    graph = _tried(parse, data, "file")
+    graph = _tried(lambda: parse(decode(data, "file", OverlayError), "file"))
     found = graph and _tried(lambda: Overlay("found", assemble(graph, "file")))
     if found:
         again = overlay_files.from_node_link(overlay_files.to_node_link(found))

@@ -171,7 +171,7 @@ class Critic:
 
         def mixed(others: Tensor) -> Tensor:
             gain = strength * (others.square().mean() / (own.square().mean() + 1e-30)).sqrt()
-            return shrinkage * others.index_add(0, glance.places_B, (gain * own).to(others))
+            return others.index_add(0, glance.places_B, (gain * own).to(others)).mul(shrinkage)
 
         images_BCHW = images_BCHW.clone()
         images_BCHW.register_hook(mixed)  # type: ignore[no-untyped-call]

@@ -30,14 +30,14 @@ def statuses(played, graph):
 @pytest.fixture
 def order(monkeypatch):
     """Lets an operator give an event to some nodes at some time of the next run."""
-    orders, plan = [], VirtualRun.plan
+    orders, schedule = [], VirtualRun.schedule
 
     def with_orders(run):
-        plan(run)
+        schedule(run)
         for at_s, node, event in orders:
             run.world.timeline.at(at_s, partial(run.world.tell, node, event))
 
-    monkeypatch.setattr(VirtualRun, "plan", with_orders)
+    monkeypatch.setattr(VirtualRun, "schedule", with_orders)
     return lambda at_s, nodes, event: orders.extend((at_s, node, event) for node in nodes)
 
 
