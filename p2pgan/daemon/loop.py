@@ -54,6 +54,10 @@ OTHER_WORK: Final = 12
 """Multiplier of the stall limit for unsliced jobs, such as scoring, and for the first slice, in
 which a site model prepares its images."""
 
+SLOWER_MAX: Final = 8
+"""A slice may take so many times as long as the one before it, up to the limit of other work. On a
+slow machine, an iteration that loads or fits something exceeds the stall limit."""
+
 TURN_MAX_S: Final = 2.0
 """A longer gap between the loop's checks means that the process was suspended or starved."""
 
@@ -68,7 +72,7 @@ class Heartbeat(NamedTuple):
     """A sign of progress from the training thread, used to detect that it hangs."""
 
     at_s: float
-    patience: int
+    patience: float
     """Multiplier of the stall limit that applies until the next heartbeat."""
 
 
@@ -101,7 +105,8 @@ class Trainer:
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._outcomes: queue.SimpleQueue[JobDone] = queue.SimpleQueue()
         self._stop = threading.Event()
-        self._slice, self._slice_patience = FIRST_SLICE, OTHER_WORK
+        self._slice = FIRST_SLICE
+        self._slice_patience: float = OTHER_WORK
         self._thread = threading.Thread(target=self._run, name=THREAD_NAME, daemon=True)
         self._thread.start()
 
@@ -178,10 +183,11 @@ class Trainer:
             slice_s = time.monotonic()
             self._sign = Heartbeat(slice_s, self._slice_patience)
             loss_g, loss_d = work.train(count)
-            self._slice_patience = 1
+            took_s = time.monotonic() - slice_s
+            self._slice_patience = min(OTHER_WORK, max(1, SLOWER_MAX * took_s / self._stalled_s))
             losses = (losses[0] + count * loss_g, losses[1] + count * loss_d)
             done += count
-            self._resize(count, time.monotonic() - slice_s)
+            self._resize(count, took_s)
         event = ev.TrainingDone(
             iterations=done,
             loss_g=losses[0] / done if done else None,

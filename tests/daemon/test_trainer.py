@@ -212,6 +212,24 @@ def test_a_thread_that_gives_no_sign_has_stalled(work, monkeypatch, first, job, 
     trainer.close(30.0)
 
 
+@pytest.mark.parametrize(("took_s", "limit_s"), [(0.125, 2), (1, 8), (100, 2 * OTHER_WORK)])
+def test_a_slow_machine_gets_longer_for_an_iteration(work, monkeypatch, took_s, limit_s):
+    clock, begun, go_on = Clock(), threading.Event(), threading.Event()
+    monkeypatch.setattr(time, "monotonic", clock)
+    work.gate = lambda: setattr(clock, "now", took_s)
+    trainer = Trainer(lambda: work, lambda: None, stalled_s=2.0)
+    trainer.give(do.Train(iterations=1))
+    while not trainer.outcomes():
+        pass
+    work.gate = lambda: (begun.set(), go_on.wait())
+    trainer.give(do.Train(iterations=1))
+    begun.wait()
+    assert not stalls(trainer, clock, turns=limit_s)
+    assert stalls(trainer, clock, turns=1)
+    go_on.set()
+    trainer.close(30.0)
+
+
 def building(work: Any) -> tuple[Trainer, threading.Event]:
     """A trainer whose networks are being built, and what lets that go on."""
     begun, go_on = threading.Event(), threading.Event()
