@@ -49,7 +49,7 @@ def opponent(generator: JointGenerator, images: Tensor) -> Tensor:
     if generator.channels == 1:
         return images
     matrix = generator.opponents(images) / generator.channels
-    return (images[:, None] * matrix[..., None, None]).sum(2)
+    return (matrix @ images.flatten(2)).view(images.shape)
 
 
 def standardized(images: Tensor, tone: tuple[Tensor, Tensor] | None = None) -> Tensor:
