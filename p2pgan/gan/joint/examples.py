@@ -198,8 +198,8 @@ class Examples:
         indices, chances = self.shard[places], np.repeat(self._classes[1] / counts, counts)
         values = torch.stack([self._descriptions[index] for index in indices.tolist()])
         labels, patients = self.labels[indices], self.patients[places]
-        columns = mask_columns(self.generator)
-        return Clusters.of(values, labels, patients, chances, self.least, columns)
+        columns, tones = mask_columns(self.generator), self.generator.columns["contrast"].stop
+        return Clusters.of(values, labels, patients, chances, self.least, columns, tones)
 
     @cached_property
     def class_means(self) -> ClassMeans:
@@ -292,7 +292,7 @@ class Examples:
             # One at a time, so that the rounding is the same in a resumed run.
             known[index] = self._describe(np.array([index]))[0]
         return Described(
-            to_device(to_float(self.images[indices]), self.device),
+            to_device(to_float(self.images[indices]), self.device).contiguous(),
             torch.stack([known[index] for index in indices.tolist()]),
             to_device(self.labels[indices], self.device).long(),
         )

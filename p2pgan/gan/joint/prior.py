@@ -15,7 +15,6 @@ from typing import ClassVar, Final, NamedTuple, Self
 import numpy as np
 import torch
 from torch import Tensor
-from torch.nn import functional
 
 from p2pgan.devices import in_float64, to_device
 from p2pgan.gan.joint.networks import JointGenerator, Weights
@@ -104,6 +103,10 @@ _CLUSTER_MAX: Final = 35
 _PATIENTS_PER_AXIS: Final = 2
 _VARIANCE_FLOOR: Final = 0.003
 
+_TONE_WEIGHT: Final = 30.0
+"""The weight of the color and the contrast in the prior's loss. They are few values, but every
+error in them shows, as a forest that is purple."""
+
 _SOUND_MAX: Final = 16.0
 """No real description, and no velocity on the way to one, has so large a value."""
 
@@ -123,7 +126,9 @@ def prior_loss(generator: JointGenerator, weights: Weights, flow: Flow) -> Tenso
     *inputs, wanted_BD = flow
     ends_BD = flow.points_BD + (1 - flow.times_B1) * wanted_BD
     misses_B = (generator.centers(weights, flow.codes) - ends_BD).square().sum(1)
-    error = functional.mse_loss(generator.velocity(weights, *inputs), wanted_BD)
+    errors_BD = (generator.velocity(weights, *inputs) - wanted_BD).square()
+    of_tone_B = generator.part(errors_BD, "color", "contrast").sum(1) / generator.described
+    error = errors_BD.mean() + (_TONE_WEIGHT - 1) * of_tone_B.mean()
     return error + misses_B.mean() / (2 * flow.codes.shape[1])
 
 
@@ -194,11 +199,13 @@ class Clusters:
         chances: np.ndarray,
         least: int,
         mask_columns: Sequence[Sequence[int]] = (),
+        tones: int = 0,
     ) -> "Clusters":
         """Clusters descriptions by class, with at least `least` patients in each cluster.
 
         `chances` says how often training draws each of the descriptions. The limit also holds for
-        the values of each mask label, which lie in its `mask_columns`.
+        the values of each mask label, which lie in its `mask_columns`. The first `tones` values
+        are the color and the contrast.
         """
         own_MD = values_MD.cpu()
         rare = RareLabels(own_MD, mask_columns, patients, least)
@@ -207,7 +214,7 @@ class Clusters:
             for label in np.unique(labels)
             for cluster in _divided(own_MD, np.flatnonzero(labels == label), patients, least, rare)
         ]
-        gaussians = [_gaussian(rare.hidden(places), patients[places]) for places in members]
+        gaussians = [_gaussian(rare.hidden(places), patients[places], tones) for places in members]
         means_GD, variances_GD, axes_GDD = (
             torch.stack(part).to(values_MD) for part in zip(*gaussians, strict=True)
         )
@@ -280,10 +287,11 @@ def _divided(
     ]
 
 
-def _gaussian(values_MD: Tensor, patients: np.ndarray) -> tuple[Tensor, Tensor, Tensor]:
+def _gaussian(values_MD: Tensor, patients: np.ndarray, tones: int) -> tuple[Tensor, Tensor, Tensor]:
     """Returns the mean, the variances and the axes of a Gaussian in which all patients count alike.
 
-    It keeps the largest principal axes, and only the diagonal of the remaining covariance.
+    It keeps the largest principal axes, and of the remaining covariance only the diagonal and the
+    part among the first `tones` values. Without that part, colors would occur that no image has.
     """
     shares_M = image_shares(patients)
     mean_D = shares_M @ values_MD
@@ -292,6 +300,7 @@ def _gaussian(values_MD: Tensor, patients: np.ndarray) -> tuple[Tensor, Tensor, 
     variances_D, axes_DD = _principal_axes(covariance_DD)
     variances_D[: max(0, len(mean_D) - len(np.unique(patients)) // _PATIENTS_PER_AXIS)] = 0
     kept_DD = axes_DD * variances_D @ axes_DD.T
+    kept_DD[:tones, :tones] = covariance_DD[:tones, :tones]
     rest_D = (covariance_DD - kept_DD).diagonal().clamp(min=0) + _VARIANCE_FLOOR
     variances_D, axes_DD = _principal_axes(kept_DD + rest_D.diag())
     return mean_D, variances_D, axes_DD

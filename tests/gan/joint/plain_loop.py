@@ -166,7 +166,9 @@ class Site:
             flow = [torch.cat(pair) for pair in zip(flow, replay[0], strict=True)]
         points, times, codes, wanted = flow
         misses = net.centers(weights, codes) - (points + (1 - times) * wanted)
-        losses["prior"] = (net.velocity(weights, points, times, codes) - wanted).square().mean()
+        errors = (net.velocity(weights, points, times, codes) - wanted).square()
+        tones = net.channels + 1
+        losses["prior"] = torch.cat([30 * errors[:, :tones], errors[:, tones:]], 1).mean()
         losses["prior"] = losses["prior"] + misses.square().sum(1).mean() / 64
 
         # An unpaired image keeps its color, contrast and margin, and gets a drawn pattern.

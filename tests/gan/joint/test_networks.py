@@ -153,16 +153,26 @@ def test_nearby_descriptions_follow_the_nearest_gaussian_of_their_class(seed):
 
 def test_a_gaussian_has_room_beside_the_span_of_its_images():
     values = torch.randn(12, 60)
-    mean, variances, axes = joint_prior._gaussian(values, np.arange(12))
+    mean, variances, axes = joint_prior._gaussian(values, np.arange(12), 0)
     torch.testing.assert_close(mean, values.mean(0))
     diagonal = (axes * variances @ axes.T).diagonal()
     torch.testing.assert_close(diagonal, values.var(0, correction=0), atol=0.01, rtol=0)
     assert variances.min() > 3 * joint_prior._VARIANCE_FLOOR
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_a_gaussian_has_no_colors_that_its_images_lack(seed):
+    values = torch.randn(20, 60, generator=torch.Generator().manual_seed(seed))
+    values[:, 1] = values[:, 0]
+    _, variances, axes = joint_prior._gaussian(values, np.arange(20), 4)
+    of_tone = values[:, :4].T.cov(correction=0) + joint_prior._VARIANCE_FLOOR * torch.eye(4)
+    torch.testing.assert_close((axes * variances @ axes.T)[:4, :4], of_tone, atol=1e-4, rtol=0)
+    assert variances.min() > 0.9 * joint_prior._VARIANCE_FLOOR
+
+
 def test_a_patient_with_many_images_counts_once():
     values = torch.cat([torch.full((90, 4), 10.0), torch.zeros(9, 4)])
-    mean, _, _ = joint_prior._gaussian(values, np.array([0] * 90 + [*range(1, 10)]))
+    mean, _, _ = joint_prior._gaussian(values, np.array([0] * 90 + [*range(1, 10)]), 2)
     torch.testing.assert_close(mean, torch.ones(4))
 
 

@@ -109,9 +109,9 @@ def test_the_prior_is_fitted_to_the_velocities_and_its_centers_to_the_ends_of_th
     times, codes = torch.tensor([[0.1], [0.5], [0.8]]), generator.codes(*torch.arange(6).view(2, 3))
     loss = prior_loss(generator, dict(generator.weights), Flow(points, times, codes, wanted))
     ends = points + (1 - times) * wanted  # a blank prior answers 0 for both
-    assert float(loss) == pytest.approx(
-        float(wanted.square().mean() + ends.square().sum() / 3 / 64)
-    )
+    errors = wanted.square()
+    errors[:, : generator.channels + 1] *= 30  # the color and the contrast
+    assert float(loss) == pytest.approx(float(errors.mean() + ends.square().sum() / 3 / 64))
 
 
 @pytest.mark.parametrize(("rate", "number"), [(1e-3, 1), (0.5, 900)])
