@@ -40,10 +40,10 @@ if TYPE_CHECKING:
     from p2pgan.api.run import Run as Run
     from p2pgan.api.settings import Settings as Settings
     from p2pgan.api.simulation import simulate as simulate
-    from p2pgan.api.training import train as train
+    from p2pgan.api.simulation import train as train
     from p2pgan.gan.modules.learner import Learner as Learner
     from p2pgan.gan.modules.model import Model as Model
-    from p2pgan.gan.modules.task import Task as Task
+    from p2pgan.gan.modules.model import Task as Task
     from p2pgan.gan.own_loss import Loss as Loss
     from p2pgan.mixing.own import Algorithm as Algorithm
     from p2pgan.mixing.own import Arrival as Arrival
@@ -53,7 +53,7 @@ else:  # hidden from type checkers, which would accept any name because of `__ge
     _HOMES = {
         "Model": "gan.modules.model",
         "Learner": "gan.modules.learner",
-        "Task": "gan.modules.task",
+        "Task": "gan.modules.model",
         "dataset": "api.data",
         "Loss": "gan.own_loss",
         "Comparison": "api.comparison",
@@ -63,7 +63,7 @@ else:  # hidden from type checkers, which would accept any name because of `__ge
         "open": "api.opening",
         "Settings": "api.settings",
         "simulate": "api.simulation",
-        "train": "api.training",
+        "train": "api.simulation",
         "Algorithm": "mixing.own",
         "Arrival": "mixing.own",
         "Exchange": "mixing.own",

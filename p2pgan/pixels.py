@@ -1,4 +1,4 @@
-"""Converts pixels between the bytes of data sets and the floats that networks take."""
+"""The arrays of data sets, and the conversion between their bytes and the networks' floats."""
 
 from typing import Any
 
@@ -29,3 +29,7 @@ def to_uint8(images: Floats) -> ImagesU8:
 def as_inputs(values: Any) -> Any:
     """Prepares a tensor for a network: 0 … 255 integers are scaled to [-1, 1], floats are kept."""
     return values if values.is_floating_point() else scaled(values.float())
+
+
+Labels = npt.NDArray[np.int64]
+Indices = npt.NDArray[np.int64]

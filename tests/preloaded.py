@@ -9,7 +9,7 @@ MODULES = (
     "p2pgan.daemon.process",
     "p2pgan.sim.lockstep.run",
     "p2pgan.cli.app",
-    "p2pgan.views.terminal.result",
+    "p2pgan.views.terminal.overview",
     "p2pgan.results.saved",
     "p2pgan.api.node_plan",
     "p2pgan.node.tape",

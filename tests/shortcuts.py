@@ -61,5 +61,5 @@ def rough_audits(monkeypatch):
     monkeypatch.setattr("p2pgan.api.audit._SAMPLES_MIN", 50)
     monkeypatch.setattr("p2pgan.results.evaluation._SAMPLES_MIN", 50)
     monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS_MAX", 5)
-    monkeypatch.setattr("p2pgan.gan.scoring.dice.STEPS", 2)
+    monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS", 2)
     monkeypatch.setattr("p2pgan.results.evaluation._SAMPLES", 20)

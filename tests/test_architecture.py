@@ -75,7 +75,7 @@ ONLY_IN: dict[str, tuple[str, ...]] = {
 NOWHERE = {"pickle", "marshal", "shelve", "dill", "cloudpickle", "joblib", "random"}
 """Modules that run what they read, and a generator that everybody shares."""
 
-USERS_STEPS = ("gan/modules/randomness.py", "gan/modules/game.py")
+USERS_STEPS = ("gan/modules/copies.py", "gan/modules/game.py")
 """A user's step draws from the global generators, so these files seed and restore them."""
 
 HEAVY = {"torch", "networkx", "matplotlib", "scipy", "sklearn", "zmq", "opacus"}
@@ -348,7 +348,7 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
     ],
     families_are_apart: [
         ("gan/joint/step.py", "from p2pgan.gan.mixture import task"),
-        ("gan/sites/merging.py", "from p2pgan.gan import joint"),
+        ("gan/sites/groups.py", "from p2pgan.gan import joint"),
     ],
     protocol_is_pure: [
         ("protocol/peer.py", "import time"),

@@ -25,10 +25,9 @@ from p2pgan.api.grids import described
 from p2pgan.api.new_settings import settings_of_new_run
 from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
-from p2pgan.cli.completion import ABOUT, BUILT_IN, built_in
 from p2pgan.cli.config import described_settings
-from p2pgan.cli.options import RUN_OPTIONS
-from p2pgan.comparison.recipes import names, recipe
+from p2pgan.cli.options import ABOUT, BUILT_IN, RUN_OPTIONS, built_in
+from p2pgan.comparison.grid import names, recipe
 from p2pgan.config.reference import Setting, table_meanings
 from p2pgan.config.robust import FORMS, SAME
 from p2pgan.config.run import RunConfig

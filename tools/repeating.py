@@ -18,8 +18,8 @@ from torch import Tensor
 
 import p2pgan
 from p2pgan.gan.cohort import Cohort
+from p2pgan.gan.model import Network
 from p2pgan.gan.modules.layer import ModuleNetwork
-from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Player
 from p2pgan.gan.serialisation import packed, unpacked
 

@@ -7,13 +7,14 @@ import threading
 from datetime import UTC, datetime
 from pathlib import Path
 
+from p2pgan import files as files
 from p2pgan.daemon.control import ControlSocket, ask, check_alive, path_of
 from p2pgan.errors import RecordError, TransportError
 from p2pgan.files import made_whole, write_atomic
 from p2pgan.record.parts import old_parts
 from p2pgan.record.schema import NodeStarted
 from p2pgan.record.writer import RecordWriter
-from p2pgan.system import files, locks
+from p2pgan.system import locks
 
 HOLDER = """
 import pathlib, sys

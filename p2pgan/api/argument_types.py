@@ -9,8 +9,7 @@ from torch.utils.data import DataLoader, Dataset
 
 from p2pgan.api.paths import PathLike
 from p2pgan.gan.modules.learner import Learner
-from p2pgan.gan.modules.model import Model
-from p2pgan.gan.modules.task import Task
+from p2pgan.gan.modules.model import Model, Task
 from p2pgan.gan.own_loss import Loss
 from p2pgan.mixing.own import Algorithm, Rule
 

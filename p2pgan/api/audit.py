@@ -24,21 +24,31 @@ from p2pgan.data.images.cache import private
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import made_whole, write_atomic
-from p2pgan.gan.sampler import Sampler, Shares, even_shares
-from p2pgan.gan.scoring.copies import FoundCopies
-from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate
+from p2pgan.gan.sampler import Sampler, Shares, even_shares, stretched
+from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate, FoundCopies
 from p2pgan.gan.scoring.scorer import load_scorer
-from p2pgan.gan.stretching import stretched
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
 from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.plan.fingerprint import digest_of
 from p2pgan.plan.scoring import spread_out
 from p2pgan.record import schema
 from p2pgan.record.rundir import records_of, to_json
-from p2pgan.results.audit import Auditor, Describe, MaskAuditor, Row, attack_on_discriminator
-from p2pgan.results.audit_answers import answers, missed_text
-from p2pgan.results.audited_joint import JointAuditor, critic_features, has_restarted
-from p2pgan.results.audited_sites import Subject, audited_sites
+from p2pgan.results.audit import (
+    Auditor,
+    Describe,
+    MaskAuditor,
+    Row,
+    answers,
+    attack_on_discriminator,
+    missed_text,
+)
+from p2pgan.results.audited_sites import (
+    JointAuditor,
+    Subject,
+    audited_sites,
+    critic_features,
+    has_restarted,
+)
 from p2pgan.results.copying import is_doubtful
 from p2pgan.results.evaluation import Worth, known_classes
 from p2pgan.results.export import privacy_of

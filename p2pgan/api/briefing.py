@@ -19,7 +19,6 @@ from msgspec.structs import replace
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, SITES
-from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import is_single
 from p2pgan.mixing.algorithms import ALGORITHMS
@@ -36,6 +35,7 @@ from p2pgan.plan.traffic_formulas import communication
 from p2pgan.record.verdict import class_skew, minds_skew, too_short
 from p2pgan.results.gaps import shortness
 from p2pgan.results.mask_check import route_lines
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import bytes_text, count_text, left_text
 
 _TRIAL_S: Final = 0.4

@@ -23,12 +23,11 @@ from p2pgan.data.images.words import is_id
 from p2pgan.data.own import OwnImages
 from p2pgan.data.sheets import overlaid
 from p2pgan.data.small_classes import ALL_IMAGES, Census
-from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.models import model
+from p2pgan.gan.sampler import stretched
 from p2pgan.gan.sites.family import SiteImages
-from p2pgan.gan.stretching import stretched
 from p2pgan.pixels import to_float
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.min_patients import (
@@ -43,6 +42,7 @@ from p2pgan.plan.resolver import best_settings
 from p2pgan.record.problems import disagreement_text
 from p2pgan.record.schema import Disagreement
 from p2pgan.results.gaps import disagreements
+from p2pgan.text.notes import Say
 from p2pgan.views.pictures import png, rows_figure
 
 _COLUMNS: Final = 10

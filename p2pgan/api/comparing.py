@@ -29,7 +29,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import RANDOM
 from p2pgan.config.toml import config_from, flat, keys, value_of
 from p2pgan.config.values import check
-from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
@@ -39,6 +38,7 @@ from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all, with_model
 from p2pgan.plan.scoring_time import sample_s, scores_in_time
 from p2pgan.record.verdict import too_short
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import left_text
 
 

@@ -82,7 +82,7 @@ class Comparison:
 
     def plot(self, name: str | None = None) -> "Figure":
         """Returns the figure `name`, a key of `figures`; by default the score curves."""
-        from p2pgan.api.figures import file_figure
+        from p2pgan.views.run_figures import file_figure
 
         name = name or next(iter(self.figures), "scores")
         if name not in self.figures:

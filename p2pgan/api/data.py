@@ -26,7 +26,7 @@ from p2pgan.data.memory import MemoryImages, Site, Stream, hold, place_of
 from p2pgan.data.own import CLASSES_MAX
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.gan.model import Model
-from p2pgan.gan.modules.randomness import own_randomness
+from p2pgan.gan.modules.copies import own_randomness
 from p2pgan.gan.modules.state import CPU, seeded
 from p2pgan.gan.modules.task_network import TaskNetwork
 from p2pgan.pixels import to_float, to_uint8

@@ -21,9 +21,8 @@ from p2pgan.data.images.cache import private, remembered
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.files import made_whole
-from p2pgan.gan.sampler import Sampler
+from p2pgan.gan.sampler import Sampler, stretched
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.gan.stretching import stretched
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.images import unheard
 from p2pgan.plan.loaded import LoadedPlan

@@ -16,7 +16,6 @@ from p2pgan.config.sites import node_of
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.config.values import check
 from p2pgan.data.sheets import gif
-from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, RecordError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.gan.sampler import Sampler, Shares, array_values, pairs
@@ -26,12 +25,13 @@ from p2pgan.plan.slots import size_table_of
 from p2pgan.record.problems import warnings_of
 from p2pgan.record.rundir import withdrawn
 from p2pgan.results.best_node import ensemble, taken
+from p2pgan.results.export import marked
 from p2pgan.results.finished import stored_outcome
 from p2pgan.results.gaps import gaps_of
-from p2pgan.results.outputs import marked
 from p2pgan.results.saved import Run
 from p2pgan.stored.results import overlay_tells_slots
 from p2pgan.text.escaping import printable
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own

@@ -13,8 +13,7 @@ from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
     from p2pgan.comparison.directory import Clock, ComparisonDirectory
-    from p2pgan.comparison.grid import Grid
-    from p2pgan.comparison.recipes import Recipe
+    from p2pgan.comparison.grid import Grid, Recipe
 
 
 def recipe_named(name: str | None) -> "Recipe | None":
@@ -25,7 +24,7 @@ def recipe_named(name: str | None) -> "Recipe | None":
     """
     if name is None:
         return None
-    from p2pgan.comparison.recipes import recipe  # slow to import
+    from p2pgan.comparison.grid import recipe  # slow to import
 
     return recipe(name)
 
@@ -56,7 +55,7 @@ def usual_nodes(config: RunConfig) -> int:
     kind, _, path = config.dataset.partition(":")
     if kind == "sites" and config.nodes is None:
         from p2pgan.data.memory import held, is_held
-        from p2pgan.data.site_places import site_places
+        from p2pgan.data.own import site_places
 
         return len(held(path).sites if is_held(path) else site_places(Path(path)))
     from p2pgan.comparison.grid import overlay_nodes

@@ -12,13 +12,12 @@ import numpy as np
 
 from p2pgan.api.paths import data_dir
 from p2pgan.api.sources import Sources
-from p2pgan.config.mask_labels import ANY, MEANING_KEYS
+from p2pgan.config.image_form import ANY, MEANING_KEYS
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, config_from, flat
 from p2pgan.daemon.network.keys import KEYS_FOLDER
 from p2pgan.data.datasets import DATASETS, OWN
 from p2pgan.data.images.sources import Survey
-from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import model
@@ -46,6 +45,7 @@ from p2pgan.plan.resolver import resolve
 from p2pgan.plan.situation import Situation
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.escaping import printable
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import is_own
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Literal
 
-from p2pgan.api import training
+from p2pgan.api import simulation
 from p2pgan.api.grids import base_of
 from p2pgan.api.group import with_group
 from p2pgan.api.paths import PathLike, data_dir, temporary
@@ -16,7 +16,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, to_tables
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import OWN
-from p2pgan.data.types import Say
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
@@ -25,6 +24,7 @@ from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.images import unheard
 from p2pgan.plan.prepare import with_model
 from p2pgan.plan.situation import surveys_of
+from p2pgan.text.notes import Say
 
 Command = Literal["simulate", "train", "compare", "up", "node"]
 
@@ -72,7 +72,7 @@ def _request_of(
         config = with_settings(request.config, values)
         return replace(request, config=config), dict.fromkeys(values, WHY)
     if command == "train":
-        length = [training.LENGTH] if data else []
+        length = [simulation.LENGTH] if data else []
         return Request.of(sources.with_sites(data), "lockstep", *length), {}
     request = Request.of(sources.with_data(data), "daemons" if command == "up" else clock)
     if command != "compare":

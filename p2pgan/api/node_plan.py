@@ -8,9 +8,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from p2pgan.api.arrival import Arrival
+from p2pgan.api.arrival import Arrival, EditionAtSite
 from p2pgan.api.briefing import Forecast
-from p2pgan.api.edition_at_site import EditionAtSite
 from p2pgan.api.group import with_group
 from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.api.other_sites import (
@@ -24,15 +23,21 @@ from p2pgan.api.planning import Daemon, Request, plan_run
 from p2pgan.api.protection import TUNED_PROTECTIONS, check_agreed, check_not_weaker, tell_terms
 from p2pgan.api.servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.api.sources import Sources
-from p2pgan.config.inherited import COMMON_KEYS
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, told_form, value_of
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining
-from p2pgan.daemon.directory import claim, find_run, join_directory, resumed_config
+from p2pgan.daemon.directory import (
+    Local,
+    claim,
+    find_run,
+    join_directory,
+    local_of,
+    resumed_config,
+    unshared,
+)
 from p2pgan.daemon.http import HealthServer
 from p2pgan.daemon.joining import overlay_file
-from p2pgan.daemon.local import Local, local_of, unshared
 from p2pgan.daemon.log import plan_line
 from p2pgan.daemon.meeting import Attendance
 from p2pgan.daemon.network.keys import Keyring, check_member, folder_of
@@ -41,8 +46,8 @@ from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import DATASETS, FOLDER, kind_of
 from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
-from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
+from p2pgan.files import entries_of
 from p2pgan.gan.models import model
 from p2pgan.node import roles
 from p2pgan.node.machine_inputs import neighbors_of
@@ -51,13 +56,14 @@ from p2pgan.overlay.graph import composed
 from p2pgan.overlay.group_file import dials_out, is_group, listed_in, settings_in
 from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.inheritance import COMMON_KEYS
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import with_model
 from p2pgan.plan.situation import has_own_images
 from p2pgan.plan.start import start_of
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.system.files import entries_of
 from p2pgan.text.escaping import shell_word
+from p2pgan.text.notes import Say
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 

@@ -16,8 +16,7 @@ from p2pgan.api.arrival import AgreedStart, Arrival
 from p2pgan.api.group import terms_of
 from p2pgan.api.node_options import NodeOptions
 from p2pgan.api.paths import data_dir
-from p2pgan.config.image_form import SQUARE, aspect_text, ratio_of, units_of
-from p2pgan.config.mask_labels import ANY, MASK_KEYS
+from p2pgan.config.image_form import ANY, MASK_KEYS, SQUARE, aspect_text, ratio_of, units_of
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import SCORERS
@@ -34,7 +33,6 @@ from p2pgan.data.images.mask_survey import shortened
 from p2pgan.data.images.plan import CLASSES_MAX
 from p2pgan.data.images.sources import Survey
 from p2pgan.data.images.survey import is_color_run
-from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.gan.models import BUILT_IN, fitting_site_model, model, task_of
 from p2pgan.gan.scoring import resnet
@@ -51,12 +49,13 @@ from p2pgan.plan.reading import held_images, patient_limit, wants_masks
 from p2pgan.plan.resolver import resolve
 from p2pgan.plan.situation import Situation, surveys_of
 from p2pgan.plan.systems import system_of
-from p2pgan.protocol.links.handover import Taker
+from p2pgan.protocol.links.charter import Taker
 from p2pgan.protocol.links.meeting import NO_IMAGES, READING, Meeting, Proposal
 from p2pgan.protocol.messages import MAX_LISTED, MAX_MASK_MARKS, Findings, SiteImages
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.escaping import printable, shell_word
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own

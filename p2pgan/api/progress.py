@@ -25,7 +25,7 @@ from p2pgan.record.scores import mean_fid
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import left_text, time_left_s
-from p2pgan.views.terminal.result import COSTS, costs_text
+from p2pgan.views.terminal.overview import COSTS, costs_text
 
 if TYPE_CHECKING:
     from p2pgan.daemon.up.processes import Progress as UpProgress

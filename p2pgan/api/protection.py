@@ -19,7 +19,6 @@ from p2pgan.compression.formats import words
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, value_of
-from p2pgan.data.types import Say
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.files import write_atomic
 from p2pgan.gan.mixture.family import MixtureFamily
@@ -32,6 +31,7 @@ from p2pgan.plan.promise import SUMS_FILES
 from p2pgan.plan.situation import has_own_images
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.escaping import printable, shell_word
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import count_text, names_text
 from p2pgan.user_code import is_own
 

@@ -16,7 +16,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from p2pgan.api import generators, log_tables
+from p2pgan.api import generators
 from p2pgan.api.argument_types import Images, ModelLike
 from p2pgan.api.arguments import plain
 from p2pgan.api.data import settings_of
@@ -35,10 +35,9 @@ from p2pgan.gan.checkpoint import Checkpoint, diverged, with_local
 from p2pgan.gan.exports import plain_discriminator
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.gan.modules.game import PlainGan
-from p2pgan.gan.modules.task import Task, has
+from p2pgan.gan.modules.model import Task, has
 from p2pgan.gan.modules.task_network import TaskNetwork, layer_of, task_samples
-from p2pgan.gan.sampler import Sampler, array_values, separated, with_masks
-from p2pgan.gan.stretching import squeezing
+from p2pgan.gan.sampler import Sampler, array_values, separated, squeezing, with_masks
 from p2pgan.overlay.graph import Topology, TrafficGraph
 from p2pgan.pixels import Floats
 from p2pgan.plan.own_code.loading import admit
@@ -52,6 +51,7 @@ from p2pgan.results.personal import personalise
 from p2pgan.text.wording import count_text, names_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
+from p2pgan.views.exports import tables
 from p2pgan.views.site_names import site_names
 from p2pgan.views.stored_outcome import outcome_of
 from p2pgan.views.summary import summarise
@@ -166,7 +166,7 @@ class Run:
         >>> [(row["node"], row["round"]) for row in run.events("round_finished")][:2]
         [('0', 1), ('1', 1)]
         """
-        return log_tables.events(self._saved.directory, kinds)
+        return tables.events(self._saved.directory, kinds)
 
     @property
     def transfers(self) -> list[dict[str, Any]]:
@@ -176,7 +176,7 @@ class Run:
         `weight` and `staleness_rounds`. Its `outcome` is `mixed`, `judged`, `received`, `dropped`
         with a `reason`, or `sent` if no more is known. MD-GAN's batches and feedback have no rows.
         """
-        return log_tables.transfers(self._saved.directory)
+        return tables.transfers(self._saved.directory)
 
     def graph(self, start_s: float = 0.0, end_s: float = math.inf) -> TrafficGraph:
         """Returns the exchanges that arrived from `start_s` until before `end_s`, for networkx.
@@ -187,7 +187,7 @@ class Run:
         for name, value in (("start_s", start_s), ("end_s", end_s)):
             check(isinstance(plain(name, value), int | float), name, "a number of seconds", value)
         check(start_s <= end_s, "end_s", f"`start_s` ({start_s:g}) or more", end_s)
-        return log_tables.exchanges(self._saved.directory, start_s, end_s)
+        return tables.exchanges(self._saved.directory, start_s, end_s)
 
     @property
     def overlay(self) -> Topology:
@@ -516,7 +516,7 @@ class Run:
 
         Like `sample`, it leaves out copies of training images, and any generator that copies.
         """
-        from p2pgan.api.figures import run_figure
+        from p2pgan.views.run_figures import run_figure
 
         has_images = self._has_networks and not self._saved.is_single
         shown = spread_out(self.nodes, saved.PICTURED_NODES) if has_images else []
@@ -580,8 +580,7 @@ class Run:
                 A run that a tracker already has is continued.
             follow: keep sending new records until the run ends.
         """
-        from p2pgan.views.exports.live import Source, send, to_stderr
-        from p2pgan.views.exports.trackers import targets_of
+        from p2pgan.views.exports.trackers import Source, send, targets_of, to_stderr
 
         source = Source(self._saved.directory, self.path, self._own or "")
         send(source, targets_of(to, "to"), to_stderr, follow=follow)

@@ -16,14 +16,13 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Self
 
-from p2pgan.views.exports.live import PATIENCE_S, to_stderr
-from p2pgan.views.exports.trackers import Target, targets_of
+from p2pgan.views.exports.trackers import PATIENCE_S, Target, targets_of, to_stderr
 
 Track = str | list[str] | tuple[str, ...] | None
 
 _PROGRAM: Final = (
     "import json, sys; sys.path[:], target = json.loads(sys.argv[1]); "
-    "from p2pgan.views.exports.live import serve; serve(*target)"
+    "from p2pgan.views.exports.trackers import serve; serve(*target)"
 )
 
 _QUIET_S: Final = 5.0

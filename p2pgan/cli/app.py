@@ -29,11 +29,10 @@ from p2pgan.cli import (
     sample,
     score,
     simulate,
-    train,
     up,
 )
-from p2pgan.cli.completion import rejoined
 from p2pgan.cli.group import group
+from p2pgan.cli.options import rejoined
 from p2pgan.cli.terminal import say
 from p2pgan.errors import CheckFailed, P2PGanError, out_of_memory
 from p2pgan.system.limits import limit_threads
@@ -65,7 +64,7 @@ app = group(
     context_settings={"help_option_names": ["-h", "--help"]},
     pretty_exceptions_enable=False,
 )
-app.command(rich_help_panel=TRAIN)(train.train)
+app.command(rich_help_panel=TRAIN)(simulate.train)
 app.command(rich_help_panel=TRAIN)(simulate.simulate)
 app.command(rich_help_panel=TRAIN)(compare.compare)
 app.command(rich_help_panel=TRAIN)(up.up)

@@ -14,9 +14,15 @@ import typer
 from p2pgan.api.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from, recipe_named
 from p2pgan.api.paths import data_dir
 from p2pgan.api.sources import Sources
-from p2pgan.cli.completion import assignments, values_of
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
-from p2pgan.cli.options import DataOption, JsonOption, TrackOption, with_sources
+from p2pgan.cli.options import (
+    DataOption,
+    JsonOption,
+    TrackOption,
+    assignments,
+    values_of,
+    with_sources,
+)
 from p2pgan.cli.simulate import RecipeArgument
 from p2pgan.cli.terminal import say
 from p2pgan.comparison.cluster.options import Cluster, cluster_from
@@ -24,7 +30,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import typed_value
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.text.escaping import printable, shell_word
-from p2pgan.text.numbers import GROUPED, ambiguous, readings
+from p2pgan.text.table import GROUPED, ambiguous, readings
 from p2pgan.text.wording import count_text, names_text
 
 if TYPE_CHECKING:

@@ -11,8 +11,7 @@ from msgspec.structs import replace
 
 from p2pgan.api.paths import PathLike
 from p2pgan.api.sources import Sources
-from p2pgan.cli.completion import built_in, values
-from p2pgan.cli.options import DataOption, JsonOption, with_sources
+from p2pgan.cli.options import DataOption, JsonOption, built_in, values, with_sources
 from p2pgan.cli.terminal import print_columns, print_json, say
 from p2pgan.config.reference import Setting, settings, table_meanings
 from p2pgan.config.toml import keys, unknown_key

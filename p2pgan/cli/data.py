@@ -9,7 +9,6 @@ import typer
 
 from p2pgan.api.paths import check_free, data_dir
 from p2pgan.api.sources import Sources
-from p2pgan.cli.completion import values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.options import (
     PARTITION_HELP,
@@ -17,6 +16,7 @@ from p2pgan.cli.options import (
     ForceOption,
     JsonOption,
     images_path,
+    values_of,
     with_sources,
 )
 from p2pgan.cli.terminal import print_json, say
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from p2pgan.data.benchmarks.download import DatasetState
     from p2pgan.data.datasets import Dataset
     from p2pgan.data.partition import Shard
-    from p2pgan.data.types import Indices
+    from p2pgan.pixels import Indices
 
 app = group("Check your images; list, download and partition data sets.")
 

@@ -52,7 +52,7 @@ def print_ending(
 ) -> None:
     """Prints the result of a run, which `command` has trained, in a few lines or as JSON."""
     from p2pgan.results.saved import Run
-    from p2pgan.views.terminal.result import ending_lines
+    from p2pgan.views.terminal.overview import ending_lines
 
     if with_pictures:
         Run.open(directory.path).draw_pictures()

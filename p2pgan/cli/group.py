@@ -9,9 +9,9 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from p2pgan.cli.completion import ABOUT, values
+from p2pgan.cli.options import ABOUT, values
 from p2pgan.errors import OPTION_KEYS, ConfigError, nearest
-from p2pgan.text.numbers import GROUPED, ambiguous
+from p2pgan.text.table import GROUPED, ambiguous
 
 _MISTAKEN = {
     "--lr": "set the learning rate with `--set train.learning_rate=RATE`",

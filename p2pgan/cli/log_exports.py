@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from p2pgan.api.paths import check_free
-from p2pgan.cli.completion import values_of
 from p2pgan.cli.dashboard import KeysOption, mirror_of
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.log_details import Run
-from p2pgan.cli.options import TRACKERS_HELP, ForceOption, JsonOption
+from p2pgan.cli.options import TRACKERS_HELP, ForceOption, JsonOption, values_of
 from p2pgan.cli.terminal import print_json
 from p2pgan.errors import ConfigError, RecordError
 
@@ -117,9 +116,8 @@ def export(
 
     Example: p2pgan logs export runs/demo --format chrome-trace --out demo.trace.json
     """
-    from p2pgan.files import made_whole
+    from p2pgan.files import entries_of, made_whole
     from p2pgan.record.rundir import open_log
-    from p2pgan.system.files import entries_of
     from p2pgan.text.wording import count_text
     from p2pgan.views.exports.series import write_events
     from p2pgan.views.exports.tables import write_csv, write_parquet
@@ -167,8 +165,7 @@ def track(
     Example: p2pgan logs track runs/demo --to tensorboard --follow
     """
     from p2pgan.record.rundir import event_files, open_log
-    from p2pgan.views.exports.live import Source, send
-    from p2pgan.views.exports.trackers import targets_of
+    from p2pgan.views.exports.trackers import Source, send, targets_of
     from p2pgan.views.site_names import as_in
     from p2pgan.views.terminal.tail import check_nodes
 

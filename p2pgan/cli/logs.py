@@ -9,11 +9,10 @@ import typer
 
 from p2pgan.cli import log_details as details
 from p2pgan.cli import log_exports as exports
-from p2pgan.cli.completion import record_kinds
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.log_details import Run, opened
-from p2pgan.cli.options import JsonOption
+from p2pgan.cli.options import JsonOption, record_kinds
 from p2pgan.cli.runs import RunAndId, latest_run, run_argument
 from p2pgan.cli.terminal import RecordPrinter, print_json, print_text, say
 

@@ -7,11 +7,10 @@ import typer
 
 from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.api.sources import Sources
-from p2pgan.cli.completion import values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.node_control import checkpoint, pause, peers, resume, scores, status, stop
-from p2pgan.cli.options import TrackOption, with_sources
+from p2pgan.cli.options import TrackOption, values_of, with_sources
 from p2pgan.cli.terminal import say
 
 app = group("Start one daemon, or query and control running ones.")

@@ -6,9 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pgan.cli import overlay_writing
-from p2pgan.cli.completion import values_of
 from p2pgan.cli.group import group
-from p2pgan.cli.options import JsonOption
+from p2pgan.cli.options import JsonOption, values_of
 from p2pgan.cli.overlay_writing import NodesOption, SeedOption, SpecArgument, overlay_of, size_text
 from p2pgan.cli.terminal import print_json
 from p2pgan.text.escaping import printable

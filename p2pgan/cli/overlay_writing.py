@@ -10,8 +10,14 @@ import typer
 
 from p2pgan.api.paths import check_free
 from p2pgan.api.sources import Sources
-from p2pgan.cli.completion import assignments, built_in, values_of
-from p2pgan.cli.options import OVERLAY_HELP, ForceOption, JsonOption
+from p2pgan.cli.options import (
+    OVERLAY_HELP,
+    ForceOption,
+    JsonOption,
+    assignments,
+    built_in,
+    values_of,
+)
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import OverlayError
 from p2pgan.text.escaping import printable, shell_word

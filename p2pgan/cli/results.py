@@ -149,7 +149,7 @@ def audit(
     from p2pgan.api import audit as audits
     from p2pgan.api.evaluation import Evaluation
     from p2pgan.api.generators import check_file, choose
-    from p2pgan.results.outputs import is_audit
+    from p2pgan.results.export import is_audit
 
     if fail_on is not None and fail_on not in _FAILING:
         raise unknown_name(ConfigError, "an outcome", fail_on, _FAILING, "--fail-on")

@@ -16,8 +16,7 @@ from p2pgan.cli.results import (
     open_run,
 )
 from p2pgan.cli.terminal import say
-from p2pgan.config.image_form import Units
-from p2pgan.config.mask_labels import Meaning
+from p2pgan.config.image_form import Meaning, Units
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.errors import ConfigError
 from p2pgan.text.escaping import printable

@@ -5,8 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pgan.cli.completion import values_of
-from p2pgan.cli.options import ForceOption, JsonOption
+from p2pgan.cli.options import ForceOption, JsonOption, values_of
 from p2pgan.cli.results import (
     CheckpointOption,
     EverybodyOption,

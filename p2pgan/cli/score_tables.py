@@ -19,8 +19,7 @@ from p2pgan.config.scorers import (
     titles_of,
 )
 from p2pgan.gan.scoring.quality import TOO_MANY
-from p2pgan.record.comparable import mean_margin
-from p2pgan.record.scores import QUALITY_FIGURES
+from p2pgan.record.scores import QUALITY_FIGURES, mean_margin
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text
 from p2pgan.views.terminal.tables import quality_head

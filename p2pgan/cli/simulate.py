@@ -1,4 +1,4 @@
-"""`p2pgan simulate`, in lockstep or in virtual time, and `p2pgan recipes`, which it can run."""
+"""`p2pgan simulate`, in lockstep or in virtual time, and its preset `p2pgan train`."""
 
 import os
 from collections.abc import Callable, Mapping
@@ -10,15 +10,18 @@ import typer
 
 from p2pgan.api.grids import described, recipe_layers, recipe_named
 from p2pgan.api.sources import Sources
-from p2pgan.cli.completion import built_in, recipe_names
 from p2pgan.cli.ending import exit_unless_well, print_ending, second_interrupt_exits
 from p2pgan.cli.options import (
     RESUME_HELP,
+    RUN_OPTIONS,
     DataOption,
     JsonOption,
     NewRunOption,
     PicturesOption,
     TrackOption,
+    built_in,
+    images_path,
+    recipe_names,
     with_sources,
 )
 from p2pgan.cli.runs import run_option
@@ -28,8 +31,7 @@ from p2pgan.config.toml import keys_without_code, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
 
 if TYPE_CHECKING:
-    from p2pgan.api.planning import Start
-    from p2pgan.api.resuming import Resumed
+    from p2pgan.api.planning import Resumed, Start
     from p2pgan.api.tracking import Tracking
     from p2pgan.record.rundir import RunDirectory
     from p2pgan.sim.parallel.ranks import Place
@@ -136,7 +138,7 @@ def simulate(
     tracking = Tracking(track if is_first else None, "--track", resume)
     output = _Output(tracking, json, pictures)
     if resume is not None:
-        from p2pgan.api.resuming import resumed
+        from p2pgan.api.planning import resumed
 
         if replay is not None or train is not None:
             raise ConfigError(
@@ -288,3 +290,56 @@ def _int_from(environment: Mapping[str, str], name: str, default: int | None = N
             hint="start the processes with `torchrun`",
         )
     return int(text)
+
+
+_OFFERED = {"algorithm", "seed", "device", "start_from", "model", "labels", "masks"}
+"""The shared options that the help of `train` lists."""
+
+
+@with_sources(*RUN_OPTIONS.keys() - _OFFERED)
+def train(
+    sources: Sources,
+    paths: Annotated[
+        list[Path] | None,
+        typer.Argument(
+            metavar="PATH",
+            parser=images_path,
+            help="Each site's images: a folder, archive or array.",
+        ),
+    ] = None,
+    *,
+    minutes: Annotated[float | None, typer.Option(help="Training time.  [default: 10]")] = None,
+    iterations: Annotated[
+        int | None,
+        typer.Option("--iterations", "-i", help="Steps per site, instead of --minutes."),
+    ] = None,
+    size: Annotated[
+        int | None,
+        typer.Option(
+            metavar="PIXELS", help="Image side length.  [default: that of your images, up to 128]"
+        ),
+    ] = None,
+    out: NewRunOption = None,
+    resume: Annotated[
+        Path | None, run_option("Resume a stopped run (alone: the latest); --minutes extends it.")
+    ] = None,
+    json: JsonOption = False,
+    track: TrackOption = None,
+) -> None:
+    """Train one generator on your own images.
+
+    Each PATH holds the images of one site, and all sites are simulated on this machine. A single
+    PATH gives ordinary, undistributed training. Subfolders are image classes.
+
+    Example: p2pgan train ./north ./south ./east --minutes 20
+    """
+    from p2pgan.api.simulation import train_sites
+    from p2pgan.api.tracking import Tracking
+
+    sources = sources.with_options(size=size, iterations=iterations, minutes=minutes)
+    sources = sources.with_sites(paths or ())
+    with Tracking(track, "--track", resume) as tracking, second_interrupt_exits("train"):
+        directory = train_sites(sources, out, resume, tracking)
+    summary = directory.read_summary()
+    print_ending(directory, summary, "train", as_json=json)
+    exit_unless_well(summary)

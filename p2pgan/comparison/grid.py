@@ -1,4 +1,4 @@
-"""Plans a grid of runs: one base configuration, varied along several axes.
+"""Plans a grid of runs: one base configuration varied along axes, as a user or a recipe gives.
 
 Algorithms, numbers of nodes and seeds are always axes, and any other setting can be added as one. A
 variant is an algorithm with its own name and settings. It is listed among the algorithms, so that
@@ -6,11 +6,18 @@ methods which differ in several settings can be compared.
 
 Runs that would be identical share one cell: a pooled algorithm has one node whatever `nodes` says,
 and a key that does not affect an algorithm keeps its base value.
+
+A recipe is `recipes/NAME.toml` in the package, or any file of that form. `[recipe]` holds `about`,
+`[recipe.grid]` the axes (`algorithms`, `nodes`, `seeds`, `vary`), and `[recipe.grid.variants]`
+algorithms with their own settings. The rest is ordinary configuration. Omitted settings have their
+plain values, so that results stay reproducible, unless the recipe says `defaults = "best"`.
 """
 
 import itertools
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import cached_property
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
@@ -19,14 +26,23 @@ from p2pgan.comparison.directory import Cell, Clock, Manifest, fitted
 from p2pgan.config import virtual
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import canonical
-from p2pgan.config.toml import config_from, flat, keys, merge, nested, unknown_key, value_of
+from p2pgan.config.toml import (
+    config_from,
+    flat,
+    keys,
+    merge,
+    nested,
+    read_tables,
+    unknown_key,
+    value_of,
+)
 from p2pgan.config.values import check
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.mixing.algorithms import ALGORITHMS, PERIODS, Algorithm, algorithm
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.text.numbers import readings
+from p2pgan.text.table import readings
 from p2pgan.user_code import is_own
 
 AXES = {"algorithm": "--algorithms", "nodes": "--nodes", "seed": "--seeds"}
@@ -346,3 +362,75 @@ def _check_same(first: Cell, second: Cell) -> None:
             at="--vary",
             hint="use values and variant names that differ in more than punctuation",
         )
+
+
+FOLDER = Path(__file__).parent / "recipes"
+
+
+class _Table(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The `[recipe]` section of a recipe's TOML file: its description and the runs to compare."""
+
+    about: str
+    grid: Grid = Grid()
+
+
+class Recipe:
+    """A predefined experiment, loaded from a TOML file: shared settings and the runs to compare.
+
+    Raises:
+        ConfigError: if the file is not a valid recipe.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.name, self.settings = path.stem, {"defaults": "plain", **read_tables(path)}
+        try:
+            table = msgspec.convert(self.settings.pop("recipe", {}), _Table)
+        except msgspec.ValidationError as error:
+            at = f"{path}: recipe"
+            raise ConfigError(
+                message=f"the table `[recipe]` is invalid: {error}",
+                at=at,
+                hint="give it a description `about` and, optionally, a table `grid`",
+            ) from None
+        self.about, self.grid = table.about, table.grid
+        self.at = f"recipe {self.name}"
+        """The location that errors name."""
+
+    @cached_property
+    def config(self) -> RunConfig:
+        """The recipe's base configuration, before any command-line option overrides it."""
+        return config_from(self.settings, at=self.at)
+
+    def about_it(self) -> dict[str, Any]:
+        """Returns the recipe's name, description, main settings and number of runs."""
+        return {
+            "name": self.name,
+            "about": self.about,
+            "dataset": self.config.dataset,
+            "model": self.config.model,
+            "nodes": list(self.grid.nodes),
+            "iterations": self.config.iterations,
+            "algorithms": list(self.grid.algorithms),
+            "seeds": list(self.grid.seeds),
+            "vary": {key: list(values) for key, values in self.grid.vary.items()},
+            "runs": len(plan(self.config, self.grid)),
+        }
+
+
+def names() -> list[str]:
+    """Returns the sorted names of the built-in recipes."""
+    return sorted(path.stem for path in FOLDER.glob("*.toml"))
+
+
+def recipe(name: str) -> Recipe:
+    """Returns the built-in recipe `name`, or loads it as a file if it ends in `.toml`.
+
+    Raises:
+        ConfigError: if there is none, with the nearest match.
+    """
+    if name.endswith(".toml"):
+        return Recipe(Path(name))
+    if name not in names():
+        raise unknown_name(ConfigError, "a recipe", name, names(), "RECIPE")
+    return Recipe(FOLDER / f"{name}.toml")

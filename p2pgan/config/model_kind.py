@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, Literal, NamedTuple, cast
 
-from p2pgan.config.mask_labels import LABELS_MAX
+from p2pgan.config.image_form import LABELS_MAX
 from p2pgan.errors import ConfigError
 from p2pgan.user_code import is_own
 

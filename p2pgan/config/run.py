@@ -20,7 +20,7 @@ from p2pgan.config.exchange import (
     SplitConfig,
     SwapConfig,
 )
-from p2pgan.config.mask_labels import Meaning
+from p2pgan.config.image_form import Meaning
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.scorers import ACCURACY, usual_scorer
 from p2pgan.config.training import (

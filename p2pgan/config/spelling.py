@@ -11,7 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.values import declared
 from p2pgan.errors import ConfigError
 from p2pgan.text.notes import note
-from p2pgan.text.numbers import GROUPED, ambiguous, readings
+from p2pgan.text.table import GROUPED, ambiguous, readings
 
 _ALIASES: Final = {("algorithm", "centralized"): "centralised"}
 

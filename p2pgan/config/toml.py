@@ -19,7 +19,7 @@ from p2pgan.config.values import IF_SET, LOCAL, declared
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.stored.settings import GONE, current
 from p2pgan.text.decoding import decode, syntax_hint
-from p2pgan.text.numbers import GROUPED
+from p2pgan.text.table import GROUPED
 from p2pgan.user_code import OWN, identity, is_own
 
 _NAMES: Final = ("fit", "aspect", "units", "window", "plan")

@@ -26,11 +26,11 @@ import platformdirs
 
 from p2pgan.daemon.health import OPEN, Entrance, Waits
 from p2pgan.errors import RemoteProtocolError, TransportError
+from p2pgan.files import is_ours, keep_secret
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.statistics import MemberStatistics, PeerMachineStatistics, PeerStatistics
 from p2pgan.record.schema import LinkChanged
 from p2pgan.system import local_sockets
-from p2pgan.system.files import is_ours, keep_secret
 
 ANSWER_TIMEOUT_S: Final = 3.0
 """A node's loop never waits, so it answers within milliseconds unless the machine is overloaded."""

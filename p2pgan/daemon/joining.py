@@ -18,8 +18,8 @@ import msgspec
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, flat, merge, nested, tables_of, told_form
+from p2pgan.daemon.directory import local_of, node_settings
 from p2pgan.daemon.doctor import reach
-from p2pgan.daemon.local import local_of, node_settings
 from p2pgan.daemon.network.client import conversation, numeric
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.names import LOOKUP_S

@@ -30,7 +30,7 @@ from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.instructions import Record
-from p2pgan.protocol.links.handover import Giver
+from p2pgan.protocol.links.charter import Giver
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.messages import AskStart, ReadLog, StartPart
 from p2pgan.protocol.statistics import PeerMachineStatistics

@@ -15,7 +15,7 @@ from p2pgan.daemon.network.names import ONLY_DIALS_OUT
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, P2PGanError, TransportError
 from p2pgan.protocol.instructions import Reply, Send
-from p2pgan.protocol.links.handover import Giver, Taker
+from p2pgan.protocol.links.charter import Giver, Taker
 from p2pgan.protocol.links.meeting import NO_IMAGES, Meeting
 from p2pgan.protocol.messages import SiteImages
 from p2pgan.text.escaping import printable

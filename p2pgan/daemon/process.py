@@ -17,9 +17,8 @@ import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.console import unblocked
-from p2pgan.daemon.directory import node_lock
+from p2pgan.daemon.directory import keep_local, node_lock
 from p2pgan.daemon.health import Health
-from p2pgan.daemon.local import keep_local
 from p2pgan.daemon.log import Log
 from p2pgan.daemon.loop import NodeLoop, Services, Trainer
 from p2pgan.daemon.network.transport import Transport
@@ -47,7 +46,7 @@ from p2pgan.plan.prepare import prepare
 from p2pgan.plan.promise import notice, recorded
 from p2pgan.plan.start import keep_private
 from p2pgan.protocol import events as ev
-from p2pgan.protocol.links.handover import Giver
+from p2pgan.protocol.links.charter import Giver
 from p2pgan.record.problems import next_command, outcome_lines, warnings_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome

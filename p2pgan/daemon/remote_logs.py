@@ -19,14 +19,13 @@ from p2pgan.daemon import joining
 from p2pgan.daemon.network.client import conversation
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.errors import P2PGanError, RecordError, RemoteProtocolError
-from p2pgan.files import make_private
+from p2pgan.files import entries_of, make_private
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, Message, ReadLog, Refuse
 from p2pgan.record.parts import Lines
 from p2pgan.record.rundir import RunDirectory, check_node_id, to_json, write_text_atomic
 from p2pgan.stored.settings import FORMAT
 from p2pgan.system import locks
-from p2pgan.system.files import entries_of
 
 # The client mirrors the logs of remote nodes into an ordinary run directory.
 #

@@ -12,8 +12,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     told_settings,
 )
+from p2pgan.daemon.directory import Local
 from p2pgan.daemon.joining import Newcomer
-from p2pgan.daemon.local import Local
 from p2pgan.daemon.network.circuits.routing import Station
 from p2pgan.daemon.network.keys import Keyring, check_exposure, is_local, local_keys
 from p2pgan.daemon.network.names import is_wildcard, look_up
@@ -21,8 +21,7 @@ from p2pgan.daemon.network.sockets import allow_descriptors
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import Reached, remove_parts
-from p2pgan.node.machine_inputs import neighbors_of
-from p2pgan.node.members import KnownMembers
+from p2pgan.node.machine_inputs import KnownMembers, neighbors_of
 from p2pgan.node.saving import NodePlace, Resumption, write_checkpoint
 from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.graph import Overlay

@@ -7,8 +7,7 @@ from typing import Final
 
 import numpy as np
 
-from p2pgan.config.image_form import PLANES
-from p2pgan.config.mask_labels import ANY, REST, VOID, Meaning, values_of
+from p2pgan.config.image_form import ANY, PLANES, REST, VOID, Meaning, values_of
 from p2pgan.data.images.burned_in import MAY_SHOW_NAME
 from p2pgan.data.images.mask_survey import ABSENT, SOFT, names_of
 from p2pgan.data.images.plan import Reading, misfits, pixel_lines, why_no_classes

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, Self
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.config.mask_labels import VOID
+from p2pgan.config.image_form import VOID
 from p2pgan.data.benchmarks.read import (
     MissingDataError,
     elsewhere,
@@ -24,8 +24,8 @@ from p2pgan.data.benchmarks.read import (
     note_of,
     read_published,
 )
-from p2pgan.data.types import ImagesU8, Labels
 from p2pgan.errors import DataError, unknown_name
+from p2pgan.pixels import ImagesU8, Labels
 
 # Says which images a site held out, in a form that outlasts changes to the images and the reader.
 #

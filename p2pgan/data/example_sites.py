@@ -8,9 +8,9 @@ import numpy as np
 from PIL import Image
 
 from p2pgan.data.datasets import Dataset
-from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
 from p2pgan.files import made_whole
+from p2pgan.pixels import ImagesU8
 
 LABELS: Final = (1, 2, 3, 4)
 """The values of a blue disc, a red square, a yellow triangle and a green cross."""

@@ -22,8 +22,8 @@ from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.small_classes import labels_shown
-from p2pgan.data.types import Say
 from p2pgan.errors import DataError
+from p2pgan.text.notes import Say
 
 MARKED: Final = "as the data mark them"
 

@@ -26,8 +26,8 @@ from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import usual_store
 from p2pgan.data.own import OwnImages, own_of_arrays, own_of_examples, read_own, with_all_classes
-from p2pgan.data.types import Say, silent
 from p2pgan.errors import DataError
+from p2pgan.text.notes import Say, silent
 
 _HELD_OUT_MAX: Final = 250
 _SIZE_UNKNOWN: Final = 1000

@@ -12,10 +12,10 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.data.datasets import Dataset
-from p2pgan.data.types import Indices, Labels
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.paper import class_bars, class_bars_inches, new_figure, rendered, short, styled
+from p2pgan.pixels import Indices, Labels
 from p2pgan.seeds import NoiseSource, go_to, position, stream
 
 Shards = list[Indices]

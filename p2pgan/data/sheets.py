@@ -12,7 +12,7 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image
 
-from p2pgan.config.mask_labels import VOID, Meaning
+from p2pgan.config.image_form import VOID, Meaning
 
 TILE_PX: Final = 64
 """Smaller images are enlarged to this size: an 8-pixel digit is easier to read when smoothed."""

@@ -6,10 +6,10 @@ from typing import Final, Literal
 
 import numpy as np
 
-from p2pgan.config.mask_labels import LABELS_MAX
+from p2pgan.config.image_form import LABELS_MAX
 from p2pgan.data.datasets import Dataset
-from p2pgan.data.types import ImagesU8, Indices
 from p2pgan.files import natural
+from p2pgan.pixels import ImagesU8, Indices
 from p2pgan.text.wording import count_text, names_text
 
 _LISTED_MAX: Final = 6

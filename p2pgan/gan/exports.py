@@ -32,14 +32,12 @@ from p2pgan.gan.layers import (
     Residual,
     UnitRange,
 )
-from p2pgan.gan.model import Model
+from p2pgan.gan.model import Model, Network
 from p2pgan.gan.modules.adapters import Adapter, GeneratorAdapter
 from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.modules.task_network import Samples, TaskNetwork
-from p2pgan.gan.networks import Network
-from p2pgan.gan.sampler import Masked, unknown_classes
-from p2pgan.gan.stretching import stretching
+from p2pgan.gan.sampler import Masked, stretching, unknown_classes
 from p2pgan.user_code import blamed
 
 # --------------------------------------------------------------------------------------------------

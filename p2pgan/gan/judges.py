@@ -19,7 +19,7 @@ from torch.nn.functional import logsigmoid
 
 from p2pgan.config.training import JudgesConfig
 from p2pgan.gan.losses import Curve
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Network
 from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Block, DiscriminatorStep, Feed, Game, Logits
 

@@ -1,8 +1,10 @@
-"""Defines the generator's and the discriminator's losses as functions of logits.
+"""Defines the losses of a generator and a discriminator, and of a single network.
 
 Each loss is a function of one image's logit, with its derivative. A node minimizes the mean over
 the batch. `D` below is the sigmoid of the logit `a`, so `-log D = softplus(-a)` and
 `-log(1 - D) = softplus(a)`, which do not overflow.
+
+Shape letters: N nodes, B batch, O outputs.
 """
 
 from collections.abc import Callable
@@ -14,7 +16,7 @@ from torch import Tensor
 from torch.nn.functional import relu, softplus
 
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.user_code import Registry, is_own
+from p2pgan.user_code import Registry, blamed, is_own
 
 Critic = Callable[[Tensor], Tensor]
 """A function from images `(N, B, C, H, W)` to logits `(N, B)`."""
@@ -197,3 +199,44 @@ def loss(name: str) -> Loss:
     if name not in LOSSES:
         raise unknown_name(ConfigError, "a loss", name, LOSSES, "train.loss")
     return LOSSES[name]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Objective:
+    """The loss function and output shape of a non-GAN network, such as a classifier."""
+
+    outputs: tuple[int, ...]
+    """Shape of the output for one example."""
+    function: Callable[[Tensor, Tensor], Tensor] | None = None
+    """The loss function of one node's outputs and targets; `None` for cross-entropy."""
+    classifies: bool = True
+    """Whether targets are labels, and the largest output names the class."""
+    place: str = "--model"
+
+    def value(self, outputs: Tensor, targets: Tensor) -> Tensor:
+        """Returns the mean loss of one batch as a scalar."""
+        if self.function is None:
+            return torch.nn.functional.cross_entropy(outputs, targets)
+        with blamed("`loss(outputs, targets)` to run without an error", self.place):
+            if isinstance(self.function, torch.nn.Module):
+                self.function.to(outputs.device)  # it may hold tensors, such as class weights
+            loss: object = self.function(outputs.clone(), targets.clone())
+        if not isinstance(loss, Tensor):
+            got = f"`{type(loss).__name__}`"
+            raise ConfigError(expected="your `loss` to return a tensor", got=got, at=self.place)
+        return loss.mean()
+
+    def gradient(self, outputs_NBO: Tensor, targets_NB: Tensor) -> tuple[Tensor, Tensor]:
+        """Returns each node's mean loss `(N,)`, and its gradient with respect to the outputs."""
+        if self.function is None:
+            log_p, at = outputs_NBO.log_softmax(-1), targets_NB.unsqueeze(-1)
+            own = log_p.gather(-1, at)
+            slopes = log_p.exp_().scatter_(-1, at, own.expm1())
+            return -own.mean((1, 2)), slopes.div_(at.shape[1])
+        # Clone, because autograd rejects the inference-mode tensors that training uses.
+        with torch.inference_mode(False), torch.enable_grad():
+            leaf = outputs_NBO.clone().requires_grad_()
+            losses_N = torch.stack([*map(self.value, leaf, targets_NB.clone())])
+            with blamed("a `loss` that autograd can differentiate", self.place):
+                (slopes,) = torch.autograd.grad(losses_N.sum(), leaf)
+        return losses_N.detach(), slopes.contiguous()

@@ -26,9 +26,8 @@ from p2pgan.gan.layers import (
     relu,
     tanh,
 )
-from p2pgan.gan.model import NO_DISCRIMINATOR, Model
-from p2pgan.gan.networks import Network
-from p2pgan.gan.objective import Objective
+from p2pgan.gan.losses import Objective
+from p2pgan.gan.model import NO_DISCRIMINATOR, Model, Network
 from p2pgan.user_code import Registry, identity, is_own
 
 

@@ -16,7 +16,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.layers import Layer, Pullback, widened
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Network
 
 # --------------------------------------------------------------------------------------------------
 # Adam for many nodes at once, layer by layer.

@@ -25,7 +25,7 @@ from torch import Tensor
 
 from p2pgan.devices import to_device
 from p2pgan.errors import ConfigError
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Network
 from p2pgan.seeds import NoiseSource, SecretStream
 
 ORDERS: Final = (

@@ -16,7 +16,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.objective import Objective
+from p2pgan.gan.losses import Objective
 from p2pgan.gan.training_step import Block, DiscriminatorStep, Feed, Game, Logits
 
 

@@ -32,8 +32,7 @@ from p2pgan.gan.layers import (
     dealt,
     widened,
 )
-from p2pgan.gan.losses import Curve, Loss, zero_centred_penalty
-from p2pgan.gan.objective import Objective
+from p2pgan.gan.losses import Curve, Loss, Objective, zero_centred_penalty
 from p2pgan.gan.players import Player, Tape
 from p2pgan.gan.privacy import PrivacyTerms
 from p2pgan.types import NETS, Net

@@ -9,16 +9,14 @@ from p2pgan.mixing.coordinator import asked, count, first_places, moved, replace
 from p2pgan.mixing.secure_sum import least_of, most_bytes
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.machine_inputs import (
+    KnownMembers,
     MachineInputs,
     Snapshot,
+    arrivals_of,
     identity_of,
     neighbors_of,
     sealing,
     sum_settings,
-)
-from p2pgan.node.members import (
-    KnownMembers,
-    arrivals_of,
 )
 from p2pgan.node.saving import NodePlace
 from p2pgan.node.vectors import (

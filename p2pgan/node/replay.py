@@ -19,7 +19,7 @@ from p2pgan.files import natural
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.sums import images_min
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.node.members import KnownMembers
+from p2pgan.node.machine_inputs import KnownMembers
 from p2pgan.node.roles import machine_inputs
 from p2pgan.node.saving import NodePlace, Resumption, SealedState, WorkState
 from p2pgan.node.tape import (
@@ -50,7 +50,7 @@ from p2pgan.plan.systems import system_of
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.machine import Machine
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.stored.recordings import check_tape
+from p2pgan.stored.logs import check_tape
 
 STORY_EVENTS: Final = 12
 """Number of events shown before the one at which a replay differs."""

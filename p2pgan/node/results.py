@@ -11,8 +11,7 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.mixing.averaging import consensus_distance
-from p2pgan.node.machine_inputs import neighbors_of
-from p2pgan.node.members import has_partial_views
+from p2pgan.node.machine_inputs import has_partial_views, neighbors_of
 from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import ledger_beside
 from p2pgan.plan.guarantee import read_ledger

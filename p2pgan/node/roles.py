@@ -17,18 +17,16 @@ from p2pgan.mixing.peer_selection import push_targets, stops
 from p2pgan.node import coordinated
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.machine_inputs import (
+    KnownMembers,
     MachineInputs,
     Snapshot,
+    Views,
+    around_of,
+    has_partial_views,
     identity_of,
     neighbors_of,
     sealing,
     sum_settings,
-)
-from p2pgan.node.members import (
-    KnownMembers,
-    Views,
-    around_of,
-    has_partial_views,
     timing_of,
     with_partial_views,
 )

@@ -19,7 +19,7 @@ from p2pgan.files import Reached, inherit_privacy, unwatched, write_atomic
 from p2pgan.gan import privacy
 from p2pgan.gan.checkpoint import Checkpoint, Memory, about_of, encode, load
 from p2pgan.gan.model import Model
-from p2pgan.gan.stretching import stretched
+from p2pgan.gan.sampler import stretched
 from p2pgan.mixing.own_calls import OwnState
 from p2pgan.node.wire import NodeKeys
 from p2pgan.plan.guarantee import LEDGER, read_ledger, stored

@@ -23,7 +23,7 @@ import msgspec
 from p2pgan.config.toml import all_settings, without_places
 from p2pgan.errors import P2PGanError
 from p2pgan.node.host import EventHandler
-from p2pgan.node.members import KnownMembers
+from p2pgan.node.machine_inputs import KnownMembers
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
@@ -36,7 +36,7 @@ from p2pgan.protocol.events import Value
 from p2pgan.protocol.frames import Arrival, Digest
 from p2pgan.protocol.messages import MAX_VECTOR_BYTES, Member
 from p2pgan.protocol.settings import Masks, NodeSettings, PeerSettings
-from p2pgan.stored.recordings import TAPE_FORMAT
+from p2pgan.stored.logs import TAPE_FORMAT
 
 Plain = Sequence[Any]
 """An event or instruction as a list: its class name, then its fields in order."""

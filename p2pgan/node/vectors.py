@@ -18,7 +18,7 @@ from p2pgan.compression.formats import WORD_BYTES, Codec, words
 from p2pgan.compression.sparse import Decoded
 from p2pgan.config.robust import AIMED
 from p2pgan.gan.cohort import adam_of
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Network
 from p2pgan.mixing import attacks
 from p2pgan.mixing.guard import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace

@@ -15,7 +15,7 @@ from p2pgan.overlay.formats import edgelist, markup, nodelink
 from p2pgan.overlay.graph import NUMERIC, Overlay, RawEdge, RawGraph, assemble, composed
 from p2pgan.overlay.properties import without_parallel_links
 from p2pgan.text.decoding import decode
-from p2pgan.text.numbers import Notation
+from p2pgan.text.table import Notation
 
 FILE_BYTES_MAX = 64 * 1024 * 1024
 """Maximum size of an overlay file. A complete overlay of 1,000 nodes takes about 20 MB."""

@@ -15,7 +15,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import EFFICIENTNET, RANDOM
 from p2pgan.config.toml import config_from, merge, nested, to_tables, value_of
 from p2pgan.config.values import Table
-from p2pgan.data.types import Say
 from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
 from p2pgan.gan.models import RESIDUAL
 from p2pgan.overlay.graph import Overlay
@@ -30,6 +29,7 @@ from p2pgan.overlay.properties import (
 from p2pgan.overlay.resolve import is_family
 from p2pgan.plan.situation import LONG_BATCH, LONG_ITERATIONS, Situation, has_own_images
 from p2pgan.plan.systems import System, system_of
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import names_text
 
 Shell = Literal["all nodes", "one node"]

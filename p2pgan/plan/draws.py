@@ -18,10 +18,9 @@ from torch import Tensor
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.latents import IMAGES_AT_ONCE, asked_classes, even_latents, generated, owners
-from p2pgan.gan.scoring.margins import mean_scores
 from p2pgan.gan.scoring.quality import Quality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer
-from p2pgan.gan.scoring.scores import Reference, Scores, activations
+from p2pgan.gan.scoring.scores import Reference, Scores, activations, mean_scores
 from p2pgan.plan.plan import Plan
 from p2pgan.seeds import stream
 

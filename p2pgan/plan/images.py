@@ -23,15 +23,15 @@ from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.fitting import fitted_arrays
 from p2pgan.data.images.rules import room_for
 from p2pgan.data.memory import is_held
-from p2pgan.data.own import OwnImages, own_of_examples
-from p2pgan.data.site_places import existing_folder, folder_at, site_places
-from p2pgan.data.types import Indices, Say
+from p2pgan.data.own import OwnImages, existing_folder, folder_at, own_of_examples, site_places
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import USUAL_MODEL, model, task_of
 from p2pgan.overlay.graph import composed
+from p2pgan.pixels import Indices
 from p2pgan.plan.min_patients import without_unlisted
 from p2pgan.plan.reading import check_labeled, read_sites, reading_rules, wanted_shape
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.text.notes import Say
 from p2pgan.types import SITE_SEPARATOR
 from p2pgan.user_code import is_own
 

@@ -9,18 +9,10 @@ from typing import Any, Final
 
 import msgspec
 
-from p2pgan.config.image_form import COMMON_READING
-from p2pgan.config.inherited import (
-    OF_CLASSES,
-    OF_PATIENTS,
-    carried_config,
-    carried_settings,
-    for_other_site,
-)
-from p2pgan.config.mask_labels import MASK_KEYS
+from p2pgan.config.image_form import COMMON_READING, MASK_KEYS, ReadingPlan, plan_of
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import RUN_TABLE, flat, read_tables, value_of
+from p2pgan.config.toml import RUN_TABLE, config_from, flat, merge, nested, read_tables, value_of
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, about_of, encode, load
 from p2pgan.gan.models import BUILT_IN, model
@@ -28,6 +20,45 @@ from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.plan.fingerprint import fingerprint_of
 from p2pgan.record.rundir import EARLIER, RunDirectory, earlier_runs
 from p2pgan.text.wording import names_text
+
+OF_CLASSES: Final = ("classes", "train.conditional", "train.projection")
+
+OF_PATIENTS: Final = ("site.min_patients", "site.together")
+"""How a site protects its patients. Each site keeps its own values."""
+
+COMMON_KEYS: Final = (*OF_CLASSES, *COMMON_READING, *MASK_KEYS)
+"""What all sites take from the checkpoint that they start from."""
+
+_KEYS: Final = (*COMMON_KEYS, *OF_PATIENTS, "withdrawn_slots", "algorithm", "batch_size")
+
+
+def carried_settings(config: RunConfig) -> dict[str, Any]:
+    """Returns what the checkpoints of a run carry, by dotted key."""
+    values = {key: value_of(config, key) for key in _KEYS}
+    return {key: value for key, value in values.items() if value is not None}
+
+
+def carried_config(settings: Mapping[str, Any], at: str) -> RunConfig:
+    """Returns a configuration with only the settings that a checkpoint may carry.
+
+    Raises:
+        ConfigError: if one of them is invalid.
+    """
+    return config_from(merge(*(nested(k, settings[k]) for k in _KEYS if k in settings)), at=at)
+
+
+def for_other_site(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns carried settings without what is one site's own.
+
+    Gray windows are common only with the units that they lead to.
+    """
+    common = {key: value for key, value in settings.items() if key not in OF_PATIENTS}
+    if "site.units" not in common:
+        plan = plan_of(common.pop("site.plan", ""))
+        if plan and plan.plane:
+            common["site.plan"] = str(ReadingPlan({}, plan.plane))
+    return common
+
 
 SHAPING: Final = {
     "size": "its size",

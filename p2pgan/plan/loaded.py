@@ -23,7 +23,7 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
 from p2pgan.gan.hardware import Hardware
-from p2pgan.gan.joint.moving import move_sites
+from p2pgan.gan.joint.site_table import move_sites
 from p2pgan.gan.judges import Asking
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.model import Model
@@ -38,10 +38,10 @@ from p2pgan.overlay.group_file import history_of
 from p2pgan.plan import own_step
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.plan.inheritance import earlier_config
+from p2pgan.plan.own_step import LossScoring
 from p2pgan.plan.placement import Placement, placement_of
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.scoring import Scoring
-from p2pgan.plan.single import LossScoring
 from p2pgan.plan.slots import moves_of
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net

@@ -16,9 +16,8 @@ from p2pgan.gan.cohort import adam_of, game_of
 from p2pgan.gan.judges import Opinion, Reminder, rule_of, together
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.md_gan import Batches, Fakes, Source, combined, dense, kept_values, sparse
-from p2pgan.gan.model import Model
+from p2pgan.gan.model import Model, Network
 from p2pgan.gan.models import model
-from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Critics, Game
 from p2pgan.mixing.coordinator import batch_count, batches_of, first_places

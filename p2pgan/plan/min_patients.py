@@ -26,9 +26,9 @@ from p2pgan.data.small_classes import (
     labels_shown,
     patients_text,
 )
-from p2pgan.data.types import Indices, Say, silent
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import model
+from p2pgan.pixels import Indices
 from p2pgan.plan.reading import (
     asks_for_limit,
     has_own,
@@ -38,6 +38,7 @@ from p2pgan.plan.reading import (
     reading_rules,
     wanted_shape,
 )
+from p2pgan.text.notes import Say, silent
 from p2pgan.text.wording import count_text, names_text
 
 _KEY = "site.min_patients"

@@ -19,19 +19,16 @@ from torch import Tensor
 from p2pgan.compression.formats import Codec, Sender
 from p2pgan.compression.sparse import Copies, SparseCodec
 from p2pgan.config.image_form import aspect_text, ratio_of
-from p2pgan.config.inherited import carried_settings
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.hardware import cores
-from p2pgan.gan.model import Model
+from p2pgan.gan.model import Model, Network
 from p2pgan.gan.models import model
 from p2pgan.gan.modules.task_network import as_started
-from p2pgan.gan.networks import Network
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.scoring.sums import SharedReference
-from p2pgan.gan.sites.groups import SizeTable
-from p2pgan.gan.sites.merging import counts_guarded
+from p2pgan.gan.sites.groups import SizeTable, counts_guarded
 from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing import attacks
 from p2pgan.mixing.algorithms import Algorithm
@@ -40,6 +37,7 @@ from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.mixing.pairing import Pairings
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
+from p2pgan.plan.inheritance import carried_settings
 from p2pgan.plan.slots import size_table_of
 from p2pgan.plan.systems import System, system_of
 from p2pgan.protocol.links.handshake import Listed, listed

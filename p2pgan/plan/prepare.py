@@ -18,7 +18,6 @@ from p2pgan.config.values import check
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import OWN, Dataset, Split, kind_of
 from p2pgan.data.partition import check_shards, partition
-from p2pgan.data.types import Indices, Say
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.losses import loss
@@ -28,6 +27,7 @@ from p2pgan.gan.scoring import sums
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
+from p2pgan.pixels import Indices
 from p2pgan.plan import compatibility, task_trial
 from p2pgan.plan.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.plan.compatibility import of_coordinator_without_images, refuse
@@ -53,7 +53,7 @@ from p2pgan.plan.images import (
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import with_schedule
 from p2pgan.plan.min_patients import protected
-from p2pgan.plan.own_step import streams_of
+from p2pgan.plan.own_step import completed, streams_of
 from p2pgan.plan.placement import is_tried_for_room, placement_of
 from p2pgan.plan.plan import classes_of, model_of, overlay_of
 from p2pgan.plan.reading import (
@@ -66,7 +66,6 @@ from p2pgan.plan.reading import (
     patient_limit,
     with_masks,
 )
-from p2pgan.plan.single import completed
 from p2pgan.plan.systems import system_of
 from p2pgan.plan.validation import (
     check_buffer,
@@ -77,6 +76,7 @@ from p2pgan.plan.validation import (
     check_settings,
 )
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.text.notes import Say
 
 
 def prepare(

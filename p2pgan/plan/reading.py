@@ -20,11 +20,10 @@ from p2pgan.data.images import cache
 from p2pgan.data.images.plan import Place, planned
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.memory import MemoryImages, held, is_held
-from p2pgan.data.own import OwnImages, read_folders, read_own
-from p2pgan.data.site_places import site_places
-from p2pgan.data.types import Say
+from p2pgan.data.own import OwnImages, read_folders, read_own, site_places
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import is_single, task_of
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import count_text
 from p2pgan.user_code import is_own
 

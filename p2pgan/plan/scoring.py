@@ -26,10 +26,17 @@ from p2pgan.gan.latents import images
 from p2pgan.gan.model import Model
 from p2pgan.gan.scoring import merit
 from p2pgan.gan.scoring import sums as sums_module
-from p2pgan.gan.scoring.margins import KnownReference, Origins
 from p2pgan.gan.scoring.quality import Quality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer, load_scorer
-from p2pgan.gan.scoring.scores import Reference, Scores, activations, reference, score
+from p2pgan.gan.scoring.scores import (
+    KnownReference,
+    Origins,
+    Reference,
+    Scores,
+    activations,
+    reference,
+    score,
+)
 from p2pgan.pixels import to_float
 from p2pgan.plan.draws import DRAWS_MAX, Draws, Generators, in_even_order
 from p2pgan.plan.plan import Plan

@@ -21,7 +21,7 @@ from p2pgan.data.images.cache import usual_store
 from p2pgan.data.images.plan import Place, planned, why_no_classes
 from p2pgan.data.images.sources import Survey, class_names
 from p2pgan.data.images.words import may_be_patients
-from p2pgan.data.site_places import folder_at, site_places
+from p2pgan.data.own import folder_at, site_places
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import fitting_model, fitting_site_model, is_single, model

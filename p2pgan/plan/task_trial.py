@@ -22,23 +22,22 @@ from torch import Tensor, nn
 from torch.utils._pytree import tree_map_only
 
 from p2pgan.data.datasets import OWN, SITES, kind_of
-from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.modules import dependence
 from p2pgan.gan.modules.attributes import restored, saved
 from p2pgan.gan.modules.contents import reachable
-from p2pgan.gan.modules.copies import copy_of, in_training
-from p2pgan.gan.modules.randomness import GENERATORS, own_randomness, reseed
-from p2pgan.gan.modules.shared import moved, values_in
+from p2pgan.gan.modules.copies import GENERATORS, copy_of, in_training, own_randomness, reseed
+from p2pgan.gan.modules.model import Task, has
 from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.stepping import on_device
-from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.modules.task_network import (
     TaskLayer,
     as_started,
     layer_of,
     local_state_of,
+    moved,
     numbers_of,
+    values_in,
     warn_of_lost,
 )
 from p2pgan.gan.modules.untried import on_examples
@@ -47,9 +46,9 @@ from p2pgan.pixels import as_inputs
 from p2pgan.plan.components import Clock
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_code.digest import CodeReader, outer_values
-from p2pgan.plan.own_step import example_batches
-from p2pgan.plan.single import with_own_targets
+from p2pgan.plan.own_step import example_batches, with_own_targets
 from p2pgan.plan.validation import check_privacy
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import blamed
 

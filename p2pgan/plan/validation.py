@@ -25,8 +25,8 @@ from p2pgan.mixing.coordinator import batch_count
 from p2pgan.mixing.robust import aggregator, check_rows, rows_min
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.compatibility import check
+from p2pgan.plan.own_step import check_examples
 from p2pgan.plan.plan import Plan, for_classes
-from p2pgan.plan.single import check_examples
 from p2pgan.plan.systems import system_of
 from p2pgan.types import NETS, Net
 

@@ -12,24 +12,22 @@ from msgspec.structs import asdict, replace
 from p2pgan.config.scorers import scorer_of, shown_metrics
 from p2pgan.files import natural
 from p2pgan.record import schema, verdict
-from p2pgan.record.comparable import (
-    BY_CHANCE,
-    Comparability,
-    initial_fid,
-    lack_tests,
-    mean_uncertainty,
-    stand_apart,
-)
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
 from p2pgan.record.scores import (
+    BY_CHANCE,
+    Comparability,
     LatestScores,
     Score,
     ScoreCurve,
     ScorePoint,
+    initial_fid,
+    lack_tests,
     mean_fid,
+    mean_uncertainty,
     moment_of,
     spread,
+    stand_apart,
 )
 from p2pgan.record.verdict import Ranked, RunStatus, RunVerdict, is_young, mean_course
 from p2pgan.text.wording import figure_text

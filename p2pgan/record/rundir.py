@@ -31,12 +31,11 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import worded
 from p2pgan.config.toml import RUN_TABLE, read_tables
 from p2pgan.errors import RecordError
-from p2pgan.files import natural, write_atomic
+from p2pgan.files import entries_of, natural, write_atomic
 from p2pgan.record import reader
 from p2pgan.record.order import Gulps, LogMerger
 from p2pgan.record.parts import is_there
 from p2pgan.record.schema import Record, encode
-from p2pgan.system.files import entries_of
 from p2pgan.text.decoding import decode
 from p2pgan.text.escaping import shell_word
 

@@ -13,11 +13,10 @@ from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.attacks import attackers
 from p2pgan.plan.reading import has_secrets
-from p2pgan.record.comparable import stand_apart
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import skimmed
 from p2pgan.record.schema import Scores
-from p2pgan.record.scores import LatestScores
+from p2pgan.record.scores import LatestScores, stand_apart
 from p2pgan.results.saved import Run
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import number_text

@@ -1,26 +1,226 @@
-"""Ends a run: examines its saved generators, has it assessed, and stores the outcome with them."""
+"""Ends a run: examines its generators for collapse and near copies, and stores the outcome.
 
-from collections.abc import Collection, Iterator
+Shape letters: K images, C H W image, P values of a network.
+"""
+
+import math
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
+import numpy as np
+import torch
 from torch import Tensor
 
+from p2pgan.data.datasets import OWN, SITES, Dataset
+from p2pgan.devices import in_float64
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import load, save
+from p2pgan.gan.scoring.leaks import CONTROLS_MIN
+from p2pgan.gan.scoring.quality import Copies
+from p2pgan.gan.scoring.search import Search, in_parts
 from p2pgan.plan.fingerprint import fingerprint_of
+from p2pgan.plan.inheritance import header_of_start
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import has_exact_mean
 from p2pgan.plan.plan import Plan
+from p2pgan.plan.scoring import spread_out
+from p2pgan.plan.situation import has_own_images
 from p2pgan.record.outcome import Facts, assess
-from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import Problem, RunOutcome
-from p2pgan.results.collapse import failure, ruined
-from p2pgan.results.gaps import gaps_of
+from p2pgan.record.rundir import RunDirectory, skimmed
+from p2pgan.record.schema import Problem, RunOutcome, Scores
+from p2pgan.record.verdict import LEEWAY
+from p2pgan.results.gaps import gaps_of, shortness
 from p2pgan.results.mask_check import unlike_masks
-from p2pgan.results.nearing import examined, inherited_nearing, may_near, nearing
+from p2pgan.seeds import EVERYONE, stream
+
+_EXAMINED_MAX: Final = 3
+"""The most sites, or different generators, of a simulation that are examined."""
+
+_SAMPLES, _REAL = 200, 200
+"""The samples of each generator, and the real images that show how near chance comes."""
+
+_NEARING_ITERATIONS_MIN, _PASSES_MIN = 200, 30
+"""A run is examined only if it is this long, and has shown each image of a node this often."""
+
+
+def independent_tests(data: Dataset, rng: np.random.Generator) -> np.ndarray:
+    """Returns the places of test images in a random order, with one image of each patient."""
+    order = rng.permutation(len(data.test_images))
+    if data.test_patients is None:
+        return order
+    return order[np.sort(np.unique(data.test_patients[order], return_index=True)[1])]
+
+
+def may_near(plan: LoadedPlan, iterations: int) -> bool:
+    """Whether a run can have learned images by heart, so that a search is worth its time."""
+    config = plan.config
+    if plan.model.objective or config.privacy.is_on:
+        return False
+    sizes = [len(shard) for shard in plan.shards.values() if len(shard)]
+    if not sizes:
+        return False
+    has_repeated = iterations * (config.batch_size or 1) >= _PASSES_MIN * min(sizes)
+    return config.start_from is not None or (has_repeated and iterations >= _NEARING_ITERATIONS_MIN)
+
+
+def examined(plan: LoadedPlan, fingerprints: Mapping[str, str]) -> dict[str, str]:
+    """Returns the nodes whose samples are searched, each with the holder of its generator.
+
+    A small site has few of a generator's samples, and is copied first. A model that tells sites
+    apart therefore makes the images of the smallest ones.
+
+    Args:
+        plan: the run.
+        fingerprints: of the generators that are its result, by their holders.
+    """
+    if plan.dataset.name == SITES and plan.size_table and fingerprints:
+        sites = [node for node, shard in plan.shards.items() if len(shard)]
+        smallest = sorted(sites, key=lambda node: len(plan.shards[node]))[:_EXAMINED_MAX]
+        return {node: node if node in fingerprints else min(fingerprints) for node in smallest}
+    different = {fingerprints[node]: node for node in reversed([*fingerprints])}
+    return {node: node for node in spread_out([*different.values()], _EXAMINED_MAX)}
+
+
+def nearing(plan: LoadedPlan, generators: Mapping[str, Tensor]) -> list[Problem]:
+    """Returns a problem if too many samples of any of these nodes' generators count as copies.
+
+    A site often has few held-out images, so training images stand in for the missing ones. Each is
+    compared with the other patients only.
+    """
+    data, rng = plan.dataset, stream(plan.config.seed, EVERYONE, "audit")
+    patients_M = data.patients_of(np.arange(len(data.images)))
+    search = Search(in_parts(data.images), torch.from_numpy(patients_M))
+    tests = data.test_images[independent_tests(data, rng)[:_REAL]]
+    others = rng.permutation(len(data.images))[: _REAL - len(tests)]
+    of_others = search.matches(in_parts(data.images[others]), torch.from_numpy(patients_M[others]))
+    stand_ins_N = of_others.ratios_K[of_others.distances_K.isfinite()]
+    real_N = torch.cat([search.matches(in_parts(tests)).ratios_K, stand_ins_N])
+    if len(real_N) < CONTROLS_MIN:
+        return []
+    shares: dict[str, float] = {}
+    for node, vector_P in generators.items():
+        own_P = plan.for_site(vector_P, node) if data.name in (OWN, SITES) else vector_P
+        images_KCHW = plan.scoring.part_of_all(own_P, node, _SAMPLES)
+        if images_KCHW.isfinite().all():
+            copies = Copies.by_ratios(search.matches([images_KCHW]).ratios_K, real_N, 0)
+            shares |= {node: copies.near / copies.images} if copies.are_many else {}
+    if not shares:
+        return []
+    text = (
+        f"the samples have begun to near the training images: {max(shares.values()):.0%} of them "
+        "count as copies"
+    )
+    return [Problem(code="nears_images", nodes=[*shares], text=text)]
+
+
+def inherited_nearing(plan: LoadedPlan) -> list[Problem]:
+    """Returns a problem if the run starts from a generator that has had this one.
+
+    The search sees only this run's images, and not those that the generator has learned earlier.
+    """
+    header = header_of_start(plan.config)
+    try:
+        problems = msgspec.convert(header.outcome, RunOutcome).problems if header else []
+    except msgspec.ValidationError:  # the checkpoint is not that of an ended run
+        return []
+    text = "this run continues one whose samples had begun to near its training images"
+    has_neared = any(problem.code == "nears_images" for problem in problems)
+    return [Problem(code="nears_images", text=text)] if has_neared else []
+
+
+VARIETY_IMAGES: Final = 32
+"""Images of each generator that are examined for a collapse."""
+
+COLLAPSED: Final = 0.1
+"""A generator has collapsed if its `variety` is below this fraction of the real images'. On digits,
+collapsed generators have 0.04 or less, and one that has learned a single class has 0.5."""
+
+SHORT_ITERATIONS: Final = 500
+"""In runs shorter than this, a generator counts as collapsed only if it also has less than half its
+untrained variety, because many networks start with little."""
+
+
+def variety(images_KCHW: Tensor) -> float:
+    """Returns how much images differ: the square root of the mean variance per pixel."""
+    return float(images_KCHW.var(0, correction=0).mean().sqrt())
+
+
+def _spacing(images_KCHW: Tensor) -> float:
+    """Returns the median distance from an image to its nearest other image.
+
+    A generator with site codes can collapse to one image per code, and still have `variety`.
+    """
+    flat = in_float64(images_KCHW.flatten(1))
+    return float(torch.cdist(flat, flat).fill_diagonal_(math.inf).amin(1).median())
+
+
+def failure(
+    plan: LoadedPlan, vector_P: Tensor, node: str, iterations: int
+) -> Literal["collapsed", "diverged", ""]:
+    """Checks whether a node's generator (flat weights `vector_P`) has failed.
+
+    Returns "diverged" if its images are not finite, "collapsed" if they are nearly all alike, and
+    otherwise "". `iterations` is how long it has trained; short runs are judged more leniently.
+    """
+    measure, count = variety, VARIETY_IMAGES
+    if plan.model.sites:
+        # Most images must share their code with another one.
+        codes = int(plan.model.family.sizes(vector_P).count_nonzero())
+        measure, count = _spacing, min(max(count, 2 * codes), 4 * count)
+    images_KCHW = plan.scoring.part_of_all(vector_P, node, count)
+    if not images_KCHW.isfinite().all():
+        return "diverged"
+    if shortness(plan.model, vector_P):  # early images are alike, and only time helps
+        return ""
+    spread, real_KCHW = measure(images_KCHW), plan.scoring.real_images(count)
+    # A coordinator may have no images to compare with.
+    if len(real_KCHW) < 2 or spread >= COLLAPSED * measure(real_KCHW):
+        return ""
+    if iterations >= SHORT_ITERATIONS:
+        return "collapsed"
+    untrained_KCHW = plan.scoring.part_of_all(plan.random_vectors["G"], EVERYONE, count)
+    return "collapsed" if spread < measure(untrained_KCHW) / 2 else ""
+
+
+# --------------------------------------------------------------------------------------------------
+# Tells from a run's scores whether it has lost what it had learned, whatever its algorithm.
+
+_RISE: Final = 4
+"""A ruined generator's FID is at least so many times its lowest. Sound runs vary far less."""
+
+_FAR: Final = 10
+"""It is also at least so many times that of real images."""
+
+_ITERATIONS_MIN: Final = 100
+"""The scores of a shorter run say little."""
+
+
+def ruined(plan: LoadedPlan, directory: RunDirectory, nodes: Collection[str]) -> list[Problem]:
+    """Returns a problem for those of `nodes` whose last score is far worse than their best.
+
+    A score on one site's images does not count, since it rises as the site learns the others'.
+    """
+    if plan.model.objective is not None or not directory.event_files():
+        return []
+    is_local = has_own_images(plan.config) and len(plan.nodes) > 1
+    series: defaultdict[str, list[float]] = defaultdict(list)
+    iterations = 0
+    for record in skimmed(directory):
+        if isinstance(scores := record.body, Scores) and record.node in nodes:
+            iterations = max(iterations, scores.iterations)
+            if fid := scores.fid_all if is_local else scores.fid:
+                series[record.node].append(fid)
+    risen = {node: fids[-1] for node, fids in series.items() if fids[-1] > _RISE * min(fids)}
+    if not risen or iterations < _ITERATIONS_MIN:
+        return []
+    far = _FAR * LEEWAY.get(plan.scorer_name, 1) * plan.score_real().fid
+    named = [node for node, fid in risen.items() if fid > far]
+    return [Problem(code="ruined", nodes=named)] if named else []
+
 
 _CUT = (
     "the nodes hold different generators, because `virtual.duration_s` has cut off the last step",

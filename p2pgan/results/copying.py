@@ -16,8 +16,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.data.datasets import Dataset
-from p2pgan.gan.scoring.copies import FALSE_ALARM, FoundCopies, chance_of_preference
-from p2pgan.gan.scoring.leaks import thumbnails
+from p2pgan.gan.scoring.leaks import FALSE_ALARM, FoundCopies, chance_of_preference, thumbnails
 from p2pgan.gan.scoring.quality import NEAR, Copies, nearest_neighbors
 from p2pgan.gan.scoring.search import (
     DUPLICATE_MAX,

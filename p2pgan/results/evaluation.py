@@ -15,13 +15,21 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.data.small_classes import labels_shown
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.sampler import Sampler, masked_set, unknown_classes
-from p2pgan.gan.scoring.dice import Pairs, dice_by_label, segmented, trained_segmenter
 from p2pgan.gan.scoring.leaks import Estimate
 from p2pgan.gan.scoring.quality import NEAR, NEAREST_MAX, Copies, nearest_neighbors
 from p2pgan.gan.scoring.search import Matches, Search, are_duplicates, in_parts
-from p2pgan.gan.scoring.utility import Accuracy, Labels, guesses, trained_classifier
+from p2pgan.gan.scoring.utility import (
+    Accuracy,
+    Labels,
+    Pairs,
+    dice_by_label,
+    guesses,
+    segmented,
+    trained_classifier,
+    trained_segmenter,
+)
 from p2pgan.pixels import Floats, ImagesU8, to_float, to_uint8
-from p2pgan.results.nearing import independent_tests
+from p2pgan.results.conclusion import independent_tests
 from p2pgan.seeds import EVERYONE, stream
 
 COMPARED_MIN: Final = 100

@@ -1,11 +1,16 @@
-"""Exports of a run: a generator with its metadata, or a folder of generated images."""
+"""Exports of a run: a generator or a folder of samples, and the mark that identifies them.
+
+`--force` replaces no other file that the user has not named, and `withdraw` deletes these.
+"""
 
 import math
+import os
 import shutil
+import zlib
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -16,17 +21,16 @@ import msgspec
 import numpy as np
 
 from p2pgan import __version__
-from p2pgan.config.image_form import Units, units_of
-from p2pgan.config.mask_labels import Meaning
+from p2pgan.config.image_form import Meaning, Units, units_of
 from p2pgan.config.scorers import worded
 from p2pgan.data.datasets import OWN
 from p2pgan.data.images.units import encoded, in_units
 from p2pgan.data.sheets import mask_file, png_sheet
 from p2pgan.errors import ConfigError, RecordError
-from p2pgan.files import made_whole
+from p2pgan.files import entries_of, made_whole
 from p2pgan.gan.checkpoint import Checkpoint
-from p2pgan.gan.exports import encode, plain_generator, usage
-from p2pgan.gan.modules.task import has
+from p2pgan.gan.exports import describes, encode, plain_generator, usage
+from p2pgan.gan.modules.model import has
 from p2pgan.gan.sampler import Sampler, Shares, array_values, even_shares, pairs, unknown_classes
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.fingerprint import digest_of
@@ -35,14 +39,55 @@ from p2pgan.plan.inheritance import earlier_iterations
 from p2pgan.plan.slots import follow_names
 from p2pgan.record.rundir import to_json
 from p2pgan.results.best_node import ChosenNode
-from p2pgan.results.outputs import is_sample, marked
 from p2pgan.results.saved import Run
 from p2pgan.results.stored_privacy import audit_of, guarantee_here
 from p2pgan.seeds import stream
 from p2pgan.stored.results import common_guarantee, export_entries, has_slots_from_names
-from p2pgan.system.files import entries_of
 from p2pgan.system.limits import usable_cores
 from p2pgan.types import COORDINATOR
+
+_MARK: Final = b"Software\0p2pgan sample"
+_PNG_HEAD: Final = 33
+"""The bytes of a PNG file's signature and first chunk."""
+_CHUNK_HEAD: Final = 8
+"""The bytes of a chunk's length and type."""
+
+
+def marked(content: bytes) -> bytes:
+    """Returns a file of samples with their mark, since real images may have the same names."""
+    if content.startswith(b"PK"):  # an archive ends with the length of its comment
+        return content[:-2] + len(_MARK).to_bytes(2, "little") + _MARK
+    if not content.startswith(b"\x89PNG"):
+        return content + _MARK  # nothing in a TIFF, GIF or NumPy file refers to these bytes
+    text = b"tEXt" + _MARK
+    chunk = len(_MARK).to_bytes(4) + text + zlib.crc32(text).to_bytes(4)
+    return content[:_PNG_HEAD] + chunk + content[_PNG_HEAD:]
+
+
+def is_sample(path: Path) -> bool:
+    """Returns whether `sample` has written this file into a folder."""
+    return path.stem.isdecimal() and path.suffix in (".png", ".tif") and has_samples(path)
+
+
+def has_samples(path: Path) -> bool:
+    """Returns whether `sample` has written this image, grid, animation or array."""
+    if path.suffix not in (".png", ".tif", ".gif", ".npy", ".npz"):
+        return False
+    with suppress(OSError), path.open("rb") as file:
+        if path.suffix == ".png":
+            file.seek(_PNG_HEAD + _CHUNK_HEAD)
+        else:
+            file.seek(-len(_MARK), os.SEEK_END)
+        return file.read(len(_MARK)) == _MARK
+    return False
+
+
+def is_audit(path: Path) -> bool:
+    """Returns whether this is the JSON file of an audit."""
+    with suppress(OSError, ValueError):
+        return path.suffix == ".json" and describes(path, "verdict")
+    return False
+
 
 NAME_BYTES_MAX: Final = 200
 """Maximum length of a folder name in bytes; file systems allow 255."""

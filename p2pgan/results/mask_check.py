@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 from torch import Tensor
 
-from p2pgan.config.mask_labels import VOID
+from p2pgan.config.image_form import VOID
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.joint.family import JointFamily
 from p2pgan.gan.sampler import Sampler, masked_set

@@ -24,7 +24,6 @@ from p2pgan.data.briefing import without_plan
 from p2pgan.data.datasets import OWN
 from p2pgan.data.images.cache import remembered
 from p2pgan.data.sheets import png_sheet
-from p2pgan.data.types import Say
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.gan.checkpoint import Checkpoint, about_of, diverged, load, with_local
 from p2pgan.gan.exports import plain_generator
@@ -32,10 +31,9 @@ from p2pgan.gan.latents import images
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import OWN_MODELS, as_stored
 from p2pgan.gan.modules.layer import ModuleNetwork
-from p2pgan.gan.sampler import Sampler, array_values
+from p2pgan.gan.sampler import Sampler, array_values, stretched
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.gan.stretching import stretched
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.defaults import is_built_in
@@ -52,6 +50,7 @@ from p2pgan.record.rundir import RunDirectory, check_erased, withdrawn
 from p2pgan.results.summary import quality_summary
 from p2pgan.stored.results import latent_stream
 from p2pgan.stored.splits import as_trained
+from p2pgan.text.notes import Say
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from torch import Tensor
 
 from p2pgan.errors import CheckpointError
-from p2pgan.files import made_whole
+from p2pgan.files import made_whole, replace_file
 from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, Rating, about_of, encode
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.scoring.sums import SharedReference
@@ -18,8 +18,7 @@ from p2pgan.plan.plan import Plan
 from p2pgan.plan.scoring import as_logged, scores_record
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.results.collapse import failure
-from p2pgan.system.files import replace_file
+from p2pgan.results.conclusion import failure
 from p2pgan.types import COORDINATOR
 
 BEST: Final = "best.safetensors"

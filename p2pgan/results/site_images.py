@@ -9,7 +9,6 @@ from msgspec.structs import replace as replace_settings
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, Dataset, kind_of
 from p2pgan.data.images.cache import remembered
-from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 from p2pgan.gan.scoring.utility import Labels
 from p2pgan.plan.images import RunImages, own_images, shared_images
@@ -17,6 +16,7 @@ from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.reading import has_own, patient_limit
 from p2pgan.plan.splits import stored_splits
 from p2pgan.results.saved import Run
+from p2pgan.text.notes import Say
 
 
 def one_of_each(patients: Labels, rng: np.random.Generator) -> Labels:

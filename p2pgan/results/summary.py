@@ -25,12 +25,18 @@ from p2pgan.plan.images import site_names
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.record import schema
-from p2pgan.record.comparable import mean_uncertainty, with_standing
 from p2pgan.record.history import RunHistory
 from p2pgan.record.outcome import Facts
 from p2pgan.record.problems import warnings_of
 from p2pgan.record.rundir import RunDirectory, skimmed
-from p2pgan.record.scores import OfAll, quality_statistics, recognition_statistics, score_statistics
+from p2pgan.record.scores import (
+    OfAll,
+    mean_uncertainty,
+    quality_statistics,
+    recognition_statistics,
+    score_statistics,
+    with_standing,
+)
 from p2pgan.record.traffic import traffic
 from p2pgan.results.conclusion import conclude
 from p2pgan.results.scoring_step import best_summary

@@ -1,9 +1,13 @@
-"""Converts the records that earlier versions logged, and refuses those of a newer one.
+"""Converts the records that earlier versions logged, and says which recordings can be replayed.
 
 Fields that no record has any more are skipped, so the log of a study's site (0.2.0 to 0.7.0) reads
 as that of any daemon whose neighbors keep their own logs.
+
+A replay compares every message, so it needs the protocol that made the recording. The recordings
+of other versions still open, and their logs and generators can be used.
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
 
@@ -13,6 +17,7 @@ from p2pgan.errors import ConfigError, RecordError
 from p2pgan.record import schema
 from p2pgan.record.schema import Problem, Record
 from p2pgan.stored import settings
+from p2pgan.stored.settings import FORMAT, revision_of
 
 _MAJOR: Final = schema.SCHEMA.partition(".")[0]
 _ENDS: Final = frozenset({"run_started", "node_stopped", "run_outcome"})
@@ -85,3 +90,30 @@ class Conversion:
             case schema.OverlayChanged():
                 return {"spectral_gap": None}
         return {}
+
+
+TAPE_FORMAT: Final = 2
+"""The version of a new tape. Up to 0.7.0 it was 1."""
+
+
+def check_tape(version: int, made_by: Mapping[str, str], at: str) -> None:
+    """Raises `RecordError` unless a tape of this format can be replayed."""
+    if version != TAPE_FORMAT:
+        raise _refusal(made_by.get("p2pgan"), at, is_earlier=version < TAPE_FORMAT)
+
+
+def check_run(tables: Mapping[str, Any], at: str) -> None:
+    """Raises `RecordError` unless the run with these tables of `run.toml` can be replayed."""
+    if (version := revision_of(tables)) != FORMAT:
+        made_by = tables.get("run", {}).get("versions", {})
+        raise _refusal(made_by.get("p2pgan"), at, is_earlier=version < FORMAT)
+
+
+def _refusal(release: str | None, at: str, *, is_earlier: bool) -> RecordError:
+    which = "an earlier" if is_earlier else "a newer"
+    return RecordError(
+        message=f"cannot replay this: {which} version of p2pgan recorded it, whose nodes send "
+        "other messages",
+        at=at,
+        hint=f"replay it with p2pgan {release}" if release else "replay it with that version",
+    )

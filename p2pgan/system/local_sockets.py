@@ -13,8 +13,8 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
+from p2pgan.files import keep_secret
 from p2pgan.system import locks
-from p2pgan.system.files import keep_secret
 
 _LOOPBACK: Final = "127.0.0.1"
 

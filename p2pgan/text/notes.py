@@ -5,6 +5,7 @@ import logging
 import sys
 import traceback
 import warnings
+from collections.abc import Callable
 from functools import lru_cache
 from pathlib import Path
 
@@ -34,3 +35,11 @@ def only_warnings(line: str) -> None:
     """Takes the lines about a run that shows no progress, and issues the warnings among them."""
     if line.startswith("warning: "):
         warn(printable(line))
+
+
+Say = Callable[[str], None]
+"""Prints a line on the image owner's terminal; it may name files."""
+
+
+def silent(line: str) -> None:
+    """Discards a line for the user."""

@@ -12,8 +12,7 @@ import torch
 
 from p2pgan.config.toml import config_from
 from p2pgan.data.datasets import Dataset
-from p2pgan.gan.scoring.copies import FoundCopies
-from p2pgan.gan.scoring.leaks import Attack
+from p2pgan.gan.scoring.leaks import Attack, FoundCopies
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.pixels import to_float
 from p2pgan.plan.prepare import prepare

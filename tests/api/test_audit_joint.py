@@ -13,7 +13,7 @@ from p2pgan.api.simulation import simulated
 from p2pgan.api.sources import Sources
 from p2pgan.config.run import RunConfig
 from p2pgan.results import saved
-from p2pgan.results.audited_joint import critic_features
+from p2pgan.results.audited_sites import critic_features
 from p2pgan.results.evaluation import Worth
 
 SETTINGS = (

@@ -11,10 +11,10 @@ from p2pgan.api import audit
 from p2pgan.cli import results
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.training import SiteConfig
-from p2pgan.gan.scoring.copies import FoundCopies
-from p2pgan.gan.scoring.leaks import Attack, CopyPower, Estimate, MembershipPower
+from p2pgan.gan.scoring.leaks import Attack, CopyPower, Estimate, FoundCopies, MembershipPower
 from p2pgan.record import schema
-from p2pgan.results import audit_answers, stored_privacy
+from p2pgan.results import audit as audit_answers
+from p2pgan.results import stored_privacy
 from p2pgan.results.audited_sites import Site, Subject
 from p2pgan.types import COORDINATOR
 

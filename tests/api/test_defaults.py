@@ -6,7 +6,7 @@ import pytest
 
 from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources
-from p2pgan.comparison.recipes import names, recipe
+from p2pgan.comparison.grid import names, recipe
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.errors import ConfigError

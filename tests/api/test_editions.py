@@ -12,13 +12,12 @@ import torch
 from msgspec import to_builtins
 from PIL import Image
 
-from p2pgan.api.arrival import AgreedStart
-from p2pgan.api.edition_at_site import EditionAtSite
+from p2pgan.api.arrival import AgreedStart, EditionAtSite
 from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.api.node_plan import plan_node
 from p2pgan.api.sources import Sources
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon.local import keep_local
+from p2pgan.daemon.directory import keep_local
 from p2pgan.daemon.network.site_lines import read_sites
 from p2pgan.daemon.startup import keyring_of
 from p2pgan.errors import P2PGanError

@@ -10,8 +10,7 @@ from safetensors.torch import load_file
 from p2pgan import simulate, train
 from p2pgan.api.paths import data_dir
 from p2pgan.gan.joint.site_table import SiteTable
-from p2pgan.results.audited_joint import has_restarted
-from p2pgan.results.audited_sites import audited_sites
+from p2pgan.results.audited_sites import audited_sites, has_restarted
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import training_images
 from tests.docs.terminal import done, p2pgan

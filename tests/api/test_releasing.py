@@ -11,11 +11,11 @@ from PIL import Image
 from safetensors.torch import load_file
 
 import p2pgan
+from p2pgan.api.withdrawing import Erasure
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.joint.family import JointFamily
 from p2pgan.pixels import to_float
 from p2pgan.plan.fingerprint import digest_of
-from p2pgan.results.erasure import Erasure
 from p2pgan.results.saved import Run
 from tests.docs import terminal
 from tests.docs.terminal import done
@@ -99,7 +99,7 @@ def test_a_generator_that_copies_is_refused_and_its_accepted_samples_hold_no_cop
 
 def test_a_plot_shows_no_copy(copying, monkeypatch):
     copying(0.5)
-    monkeypatch.setattr("p2pgan.api.figures.run_figure", lambda summary, images: images)
+    monkeypatch.setattr("p2pgan.views.run_figures.run_figure", lambda summary, images: images)
     assert p2pgan.open("run").plot() == {}
     monkeypatch.setattr("p2pgan.results.copying.CopyCheck.finds_copying", lambda *_, **__: False)
     assert [copies_in(images) for images in p2pgan.open("run").plot().values()] == [0]

@@ -9,7 +9,7 @@ import tomli_w
 import torch
 
 import p2pgan
-from p2pgan.api.resuming import Resumed, resumed
+from p2pgan.api.planning import Resumed, resumed
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import merge, nested
 from p2pgan.errors import CheckpointError, ConfigError
@@ -211,7 +211,7 @@ def test_daemons_do_not_resume_as_a_simulation(tmp_path):
 @pytest.mark.filterwarnings("ignore::UserWarning")
 def test_a_refusal_without_advice_of_its_own_ends_with_the_new_run(tmp_path, monkeypatch):
     refusal = p2pgan.DataError(message="the table is empty", at="site.labels")
-    monkeypatch.setattr("p2pgan.api.resuming.prepared", Mock(side_effect=refusal))
+    monkeypatch.setattr("p2pgan.api.planning.prepared", Mock(side_effect=refusal))
     old = Resumed(RunDirectory(tmp_path), RunConfig(), "lockstep", is_over=False, notes=[])
     with pytest.raises(p2pgan.DataError, match=r"start a new run with `--from [^`]*`\)$"):
         old.start("lockstep")

@@ -9,6 +9,7 @@ import torch
 from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.api import withdrawing
 from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.directory import node_lock
@@ -17,7 +18,6 @@ from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.models import model
 from p2pgan.plan.slots import size_table_of
 from p2pgan.plan.splits import stored_splits
-from p2pgan.results import erasure
 from p2pgan.results.saved import Run
 from tests.cli.saved_runs import save_run
 from tests.docs import terminal
@@ -139,7 +139,7 @@ def test_an_interrupted_withdrawal_refuses_to_sample_until_it_is_finished(path, 
         raise CheckpointError(message="the disk is full", at=str(file))
 
     with monkeypatch.context() as patch:
-        patch.setattr(erasure, "save", fail)
+        patch.setattr(withdrawing, "save", fail)
         with pytest.raises(CheckpointError):
             p2pgan.open(path).withdraw("south", force=True)
     with pytest.raises(RecordError, match="interrupted"):

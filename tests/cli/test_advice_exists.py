@@ -53,7 +53,6 @@ READERS = {
     "comparison/": "compare",
     "api/comparing": "compare",
     "api/grid": "compare",
-    "api/training": "train",
     "api/node": "node start",
     "api/other_sites": "node start",
     "daemon/doctor": "doctor",
@@ -62,7 +61,7 @@ READERS = {
     "views/diagnosis/": "node start",  # its remedies are for the next start of the nodes
     "views/": "logs",
     "record/verdict": "simulate",
-    "views/terminal/result": "simulate",
+    "views/terminal/overview": "simulate",
     **{f"cli/{name.split()[0]}.py": name.split()[0] for name in COMMANDS},
 }
 """The command, or group of commands, that shows the messages of each part of the package."""

@@ -11,8 +11,7 @@ from typer.testing import CliRunner, Result
 from p2pgan.api.sources import Sources
 from p2pgan.cli.compare import compare, grid_of
 from p2pgan.cli.options import RUN_OPTIONS
-from p2pgan.comparison.grid import Grid
-from p2pgan.comparison.recipes import Recipe, recipe
+from p2pgan.comparison.grid import Grid, Recipe, recipe
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.sim.lockstep.gossip import Lockstep
 

@@ -9,7 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pgan.cli.app import app, main
-from p2pgan.cli.completion import built_in
+from p2pgan.cli.options import built_in
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, keys, to_tables
 

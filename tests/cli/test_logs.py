@@ -423,7 +423,7 @@ def test_tracking_gets_the_daemon_that_is_named_and_whether_to_follow(sites, mon
     sent = []
     monkeypatch.setattr("p2pgan.views.exports.trackers.targets_of", lambda to, at: to)
     monkeypatch.setattr(
-        "p2pgan.views.exports.live.send",
+        "p2pgan.views.exports.trackers.send",
         lambda source, to, _, follow: sent.append((source.folder, source.node, to, follow)),
     )
     log_exports.track(sites, ["board"], follow=True, node="south")

@@ -9,7 +9,7 @@ from p2pgan.api.grids import recipe_layers, recipe_named
 from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.cli.simulate import print_recipes
-from p2pgan.comparison.recipes import names
+from p2pgan.comparison.grid import names
 from p2pgan.errors import ConfigError
 
 

@@ -10,12 +10,12 @@ from PIL import Image
 from typer.testing import CliRunner
 
 import p2pgan
-from p2pgan.api import training
+from p2pgan.api import simulation as training
 from p2pgan.cli.app import app
 from p2pgan.data.briefing import HEADING
 from p2pgan.errors import CheckpointError, ConfigError, DataError
 from p2pgan.gan.joint.family import JointFamily
-from p2pgan.results import collapse
+from p2pgan.results import conclusion
 from p2pgan.sim.lockstep import time_limit
 from p2pgan.text.wording import bytes_text
 from tests.sites import write_shaded
@@ -128,8 +128,8 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
 def test_a_collapsed_generator_fails_the_command_and_is_not_the_best(monkeypatch):
     images = JointFamily.images
     monkeypatch.setattr(JointFamily, "images", lambda *given: (0 * x for x in images(*given)))
-    monkeypatch.setattr(collapse, "SHORT_ITERATIONS", 0)
-    monkeypatch.setattr(collapse, "shortness", lambda *_: "")
+    monkeypatch.setattr(conclusion, "SHORT_ITERATIONS", 0)
+    monkeypatch.setattr(conclusion, "shortness", lambda *_: "")
     result = run("train", "north", "south", "-i", "2", "--size", "16", "--out", "run", *QUICK)
     assert result.exit_code == 1
     assert "collapsed" in result.output

@@ -22,9 +22,8 @@ from p2pgan.cli.app import app
 from p2pgan.cli.compare import _overlays
 from p2pgan.comparison.curves import read_curve
 from p2pgan.comparison.directory import ComparisonDirectory
-from p2pgan.comparison.grid import plan
+from p2pgan.comparison.grid import names, plan, recipe
 from p2pgan.comparison.panels import file_name
-from p2pgan.comparison.recipes import names, recipe
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import nested, read_tables, value_of
 from p2pgan.errors import ConfigError, P2PGanError, RecordError

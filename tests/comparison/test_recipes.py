@@ -4,8 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.comparison.grid import plan
-from p2pgan.comparison.recipes import Recipe, names, recipe
+from p2pgan.comparison.grid import Recipe, names, plan, recipe
 from p2pgan.config.toml import config_from
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model

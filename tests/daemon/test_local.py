@@ -11,7 +11,7 @@ from p2pgan.api.sources import Sources
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
-from p2pgan.daemon.local import Local, keep_local, local_of, node_settings, unshared
+from p2pgan.daemon.directory import Local, keep_local, local_of, node_settings, unshared
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay

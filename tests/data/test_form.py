@@ -12,7 +12,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.data.images.units import encoded, in_units
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
-from p2pgan.gan.stretching import stretched
+from p2pgan.gan.sampler import stretched
 from p2pgan.pixels import to_float
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.images import own_images

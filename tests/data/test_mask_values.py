@@ -7,8 +7,7 @@ import pytest
 from PIL import Image
 from scipy import ndimage
 
-from p2pgan.config.inherited import carried_config, carried_settings
-from p2pgan.config.mask_labels import MASK_KEYS, VOID, Meaning
+from p2pgan.config.image_form import MASK_KEYS, VOID, Meaning
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings, told_settings
 from p2pgan.data.images.decode import Geometry
@@ -19,7 +18,7 @@ from p2pgan.data.images.rules import Rules
 from p2pgan.data.sheets import overlaid
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.inheritance import inherited
+from p2pgan.plan.inheritance import carried_config, carried_settings, inherited
 from tests.data.masks import COLORS, blurred, drawn, paletted, read, save, site
 
 

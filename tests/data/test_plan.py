@@ -18,9 +18,9 @@ from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.sources import findings_of, images_at, survey_sites
 from p2pgan.data.images.survey import Findings
 from p2pgan.errors import ConfigError, DataError
+from p2pgan.files import exposure
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.images import named, own_images
-from p2pgan.system.files import exposure
 from p2pgan.views.pictures import rows_figure
 from tests.data.formats import (
     FORMATS,

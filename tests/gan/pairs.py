@@ -9,9 +9,8 @@ from torch import Tensor, nn
 from p2pgan.gan import layers
 from p2pgan.gan.convolutions import THIN, Conv, Deconv
 from p2pgan.gan.layers import Residual
-from p2pgan.gan.model import Model
+from p2pgan.gan.model import Model, Network
 from p2pgan.gan.models import model
-from p2pgan.gan.networks import Network
 
 DIGITS = model("mlp-digits")
 

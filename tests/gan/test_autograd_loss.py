@@ -4,9 +4,8 @@ import pytest
 import torch
 
 from p2pgan.errors import ConfigError
-from p2pgan.gan.autograd_loss import differentiated
 from p2pgan.gan.losses import LOSSES
-from p2pgan.gan.own_loss import Loss
+from p2pgan.gan.own_loss import Loss, differentiated
 
 
 def loss(real=torch.neg, penalty=None):

@@ -27,9 +27,8 @@ from p2pgan.gan.exports import (
 )
 from p2pgan.gan.latents import ask_for
 from p2pgan.gan.layers import Linear, MinibatchDiscrimination
-from p2pgan.gan.model import Model
+from p2pgan.gan.model import Model, Network
 from p2pgan.gan.models import MODELS, model
-from p2pgan.gan.networks import Network
 
 from .modules import pairs as modules
 from .pairs import CONV, DIGITS

@@ -25,7 +25,7 @@ from p2pgan.gan.layers import (
     relu,
     tanh,
 )
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Network
 
 NODES, BATCH = 3, 4
 

@@ -12,8 +12,8 @@ from torch import nn
 
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import BatchNorm, Linear, MinibatchDiscrimination, Reshape, relu, tanh
+from p2pgan.gan.model import Init, Network
 from p2pgan.gan.models import model
-from p2pgan.gan.networks import Init, Network
 
 # Buffers in the middle: the layout has to bring them to the end.
 NETWORK = Network(

@@ -5,8 +5,8 @@ import math
 import pytest
 import torch
 
+from p2pgan.gan.losses import Objective
 from p2pgan.gan.models import model
-from p2pgan.gan.objective import Objective
 
 
 @pytest.mark.parametrize("function", [None, torch.nn.CrossEntropyLoss(reduction="none")])

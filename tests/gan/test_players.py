@@ -9,7 +9,7 @@ from torch import Tensor
 
 from p2pgan.gan.convolutions import Conv
 from p2pgan.gan.layers import Activation, BatchNorm, Linear, Reshape, leaky_relu
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Network
 from p2pgan.gan.players import Adam, Player
 
 NETWORK = Network(

@@ -8,9 +8,8 @@ from torch import Tensor
 from p2pgan.gan import latents as sampling
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.layers import BatchNorm, Linear, Reshape, tanh
-from p2pgan.gan.model import Model
+from p2pgan.gan.model import Model, Network
 from p2pgan.gan.models import model
-from p2pgan.gan.networks import Network
 
 
 def rng(seed: int = 0) -> np.random.Generator:

@@ -8,7 +8,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.layers import Linear, leaky_relu
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Network
 from p2pgan.gan.players import Adam, Player, Staleness, StalenessRule, UpdateCounts
 
 RATE = 0.1

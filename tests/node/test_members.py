@@ -14,8 +14,8 @@ from p2pgan.config.daemon import MembershipConfig
 from p2pgan.config.exchange import FederatedConfig, SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig
-from p2pgan.node import members as around
-from p2pgan.node.members import KnownMembers, Views, timing_of
+from p2pgan.node import machine_inputs as around
+from p2pgan.node.machine_inputs import KnownMembers, Views, timing_of
 from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.mending import overlay_now

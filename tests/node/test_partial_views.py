@@ -10,7 +10,7 @@ from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.toml import config_from, merge, nested, told_settings
 from p2pgan.daemon import joining
 from p2pgan.errors import ConfigError
-from p2pgan.node.members import INVITED, KnownMembers, has_partial_views
+from p2pgan.node.machine_inputs import INVITED, KnownMembers, has_partial_views
 from p2pgan.node.roles import machine_inputs
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol.links.charter import Charter

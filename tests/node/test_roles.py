@@ -15,8 +15,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.mixing.averaging import Averaging, SumWeights
 from p2pgan.mixing.coordinator import first_places, moved
-from p2pgan.node.machine_inputs import neighbors_of
-from p2pgan.node.members import KnownMembers
+from p2pgan.node.machine_inputs import KnownMembers, neighbors_of
 from p2pgan.node.roles import (
     NodeParts,
     assemble,

@@ -14,9 +14,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.latents import LatentSource
-from p2pgan.gan.model import Model
+from p2pgan.gan.model import Model, Network
 from p2pgan.gan.models import MODELS, model
-from p2pgan.gan.networks import Network
 from p2pgan.mixing.coordinator import first_places
 from p2pgan.plan.md_gan import Parties, Payloads
 from p2pgan.plan.prepare import prepare

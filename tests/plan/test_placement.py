@@ -9,8 +9,7 @@ import torch
 
 import p2pgan
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon.directory import resumed_config, share_directory
-from p2pgan.daemon.local import Local, keep_local, unshared
+from p2pgan.daemon.directory import Local, keep_local, resumed_config, share_directory, unshared
 from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import Cohort

@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 
-from p2pgan.node.members import shuffled
+from p2pgan.node.machine_inputs import shuffled
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.links.partial import ViewLinks

@@ -12,8 +12,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.api.arrival import AgreedStart
-from p2pgan.api.edition_at_site import EditionAtSite
+from p2pgan.api.arrival import AgreedStart, EditionAtSite
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.network.keys import own_pair
 from p2pgan.overlay import files

@@ -11,7 +11,7 @@ import torch
 from p2pgan.data.datasets import Dataset
 from p2pgan.gan.models import model
 from p2pgan.gan.sampler import Sampler
-from p2pgan.gan.scoring.alterations import ALTERATIONS
+from p2pgan.gan.scoring.alignment import ALTERATIONS
 from p2pgan.gan.scoring.leaks import Attack, Estimate
 from p2pgan.gan.scoring.search import Matches
 from p2pgan.gan.sites.groups import SizeTable

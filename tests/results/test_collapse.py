@@ -8,8 +8,8 @@ import torch
 from p2pgan.config.run import RunConfig
 from p2pgan.plan.scoring import Scoring
 from p2pgan.record.schema import Scores
-from p2pgan.results import collapse
-from p2pgan.results.collapse import failure, variety
+from p2pgan.results import conclusion
+from p2pgan.results.conclusion import failure, variety
 from p2pgan.seeds import EVERYONE
 from tests.plan.experiments import unchecked
 
@@ -66,7 +66,7 @@ def test_a_last_score_far_above_the_best_and_the_real_one(
         Scores(round=n, iterations=100 * n, samples=9, **{field: fid}) for n, fid in enumerate(fids)
     ]
     records = [SimpleNamespace(node="a", body=body) for body in bodies]
-    monkeypatch.setattr(collapse, "skimmed", lambda directory: records)
+    monkeypatch.setattr(conclusion, "skimmed", lambda directory: records)
     plan = SimpleNamespace(
         config=RunConfig(dataset=dataset),
         nodes="ab",
@@ -74,5 +74,5 @@ def test_a_last_score_far_above_the_best_and_the_real_one(
         scorer_name="digits",
         score_real=lambda: SimpleNamespace(fid=7.0),
     )
-    problems = collapse.ruined(plan, SimpleNamespace(event_files=lambda: ["log"]), ["a"])
+    problems = conclusion.ruined(plan, SimpleNamespace(event_files=lambda: ["log"]), ["a"])
     assert [(one.code, one.nodes) for one in problems] == [("ruined", ["a"])] * is_ruined

@@ -13,7 +13,7 @@ from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.pixels import to_float
-from p2pgan.results.nearing import examined, may_near, nearing
+from p2pgan.results.conclusion import examined, may_near, nearing
 from tools.studies.audit import patterns
 
 TRAINING, TESTS, NEW = np.split(

@@ -5,9 +5,9 @@ import pytest
 import torch
 
 import p2pgan
-from p2pgan.api.resuming import resumed
+from p2pgan.api.planning import resumed
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.joint import blends, md_gan_step
+from p2pgan.gan.joint import md_gan_step
 from p2pgan.gan.joint.site_table import SiteTable
 from p2pgan.gan.sites.groups import SIZE_UNIT
 from p2pgan.mixing.coordinator import first_places, moved
@@ -50,7 +50,7 @@ def sites(tmp_path_factory):
 def short_warm_up(monkeypatch):
     """MD-GAN's first iteration is blank, the second warms up, and later ones have all losses."""
     monkeypatch.setattr(md_gan_step, "WARM_UP", 2)
-    monkeypatch.setattr(blends, "_VIEWS", blends._VIEWS[:1])
+    monkeypatch.setattr(md_gan_step, "_VIEWS", md_gan_step._VIEWS[:1])
 
 
 def came(data, peer="x", **fields):

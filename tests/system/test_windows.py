@@ -12,16 +12,17 @@ from unittest.mock import Mock
 
 import pytest
 
+from p2pgan import files as files
 from p2pgan.daemon.control import ControlSocket, ask, check_alive, path_of
 from p2pgan.errors import TransportError
-from p2pgan.system import files, local_sockets, shell
+from p2pgan.system import local_sockets, shell
 
 SIMULATION = """
 import sys
 from p2pgan.cli.app import app
 words = "simulate -n 2 -i 1 --no-pictures --set score.samples=8 --set score.times=1"
 app(words.split(), standalone_mode=False)
-import p2pgan.api.training
+import p2pgan.api.simulation
 print([name for name in sys.modules if name.startswith(("zmq", "p2pgan.daemon"))])
 """
 

@@ -1,7 +1,7 @@
 import pytest
 
 from p2pgan.errors import ConfigError
-from p2pgan.text.numbers import Notation
+from p2pgan.text.table import Notation
 
 
 def first(cells, separator=";"):

@@ -15,8 +15,7 @@ from dataclasses import dataclass
 
 import torch
 
-from p2pgan.gan.model import Model
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Model, Network
 
 FLOAT_BYTES = 4
 

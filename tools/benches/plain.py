@@ -24,8 +24,7 @@ from p2pgan.gan.layers import (
     Linear,
     Reshape,
 )
-from p2pgan.gan.model import Model
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Model, Network
 
 ACTIVATIONS: Mapping[str, Callable[[], nn.Module]] = {
     "leaky-relu": lambda: nn.LeakyReLU(LEAKY_SLOPE, inplace=True),

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 import networkx as nx
 
-from p2pgan.node.members import Views
+from p2pgan.node.machine_inputs import Views
 from p2pgan.node.wire import Tallies, answered, received
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol import events as ev

@@ -22,7 +22,7 @@ import numpy as np
 from p2pgan.config.toml import config_from, merge
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.layers import Linear, Reshape
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Network
 from p2pgan.node.roles import whole_overlay
 from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory

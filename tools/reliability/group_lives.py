@@ -28,8 +28,7 @@ import networkx as nx
 import numpy as np
 import torch
 
-from p2pgan.api.arrival import Arrival
-from p2pgan.api.edition_at_site import EditionAtSite
+from p2pgan.api.arrival import Arrival, EditionAtSite
 from p2pgan.api.sources import Sources
 from p2pgan.cli.group_file import Changes, first_edition, next_edition
 from p2pgan.config.run import RunConfig
@@ -45,7 +44,7 @@ from p2pgan.plan.inheritance import StartFile
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import frames
 from p2pgan.protocol.instructions import Send
-from p2pgan.protocol.links.handover import Taker
+from p2pgan.protocol.links.charter import Taker
 from p2pgan.protocol.links.handshake import Identity, listed, other_run
 from p2pgan.protocol.links.meeting import NO_IMAGES, Meeting, Proposal
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, StartPart

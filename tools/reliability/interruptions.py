@@ -115,7 +115,7 @@ def main() -> None:
     parser.add_argument("--count", type=int, default=100)
     parser.add_argument("--disk", type=Path)
     options = parser.parse_args()
-    for module in ("api.training", "sim.lockstep.run", "daemon.process", "results.saved"):
+    for module in ("api.simulation", "sim.lockstep.run", "daemon.process", "results.saved"):
         importlib.import_module(f"p2pgan.{module}")
     kinds, failed, lost_s = KINDS if options.disk else KINDS[:-1], 0, 0.0
     with tempfile.TemporaryDirectory() as name:

@@ -21,8 +21,7 @@ import torch
 from p2pgan.api.paths import data_dir
 from p2pgan.data.datasets import Dataset, load
 from p2pgan.data.sheets import png_sheet
-from p2pgan.gan.scoring.alignment import blurred
-from p2pgan.gan.scoring.alterations import ALTERATIONS, altered
+from p2pgan.gan.scoring.alignment import ALTERATIONS, altered, blurred
 from p2pgan.gan.scoring.leaks import thumbnails
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.gan.scoring.search import Search, are_duplicates, in_parts

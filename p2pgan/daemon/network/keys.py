@@ -26,10 +26,10 @@ from zmq.utils import z85
 
 from p2pgan.daemon.network.names import is_loopback, look_up
 from p2pgan.errors import ConfigError
+from p2pgan.files import closing_command, exposure, keep_secret, replace_file
 from p2pgan.overlay.addresses import KEY_CHARS, is_public_key
 from p2pgan.overlay.graph import ID_LENGTH_MAX, Overlay, is_id
 from p2pgan.overlay.group_file import is_group
-from p2pgan.system.files import closing_command, exposure, keep_secret, replace_file
 from p2pgan.text.decoding import decode
 from p2pgan.text.escaping import shell_word
 from p2pgan.text.wording import names_text

@@ -18,13 +18,13 @@ from p2pgan.data.benchmarks.catalog import (
     REMOTES,
     Remote,
 )
-from p2pgan.data.benchmarks.formats import read_plain
 from p2pgan.data.benchmarks.read import (
     DatasetFiles,
     MissingDataError,
     elsewhere,
     find_file,
     folder_of,
+    read_plain,
 )
 from p2pgan.data.datasets import DATASETS, load
 from p2pgan.data.images.archive import Archive

@@ -22,8 +22,8 @@ from p2pgan.data.images.archive import refuse_pointer_file
 from p2pgan.data.images.levels import WHITES
 from p2pgan.data.images.rules import ChoiceError, Rules, room_for
 from p2pgan.data.images.tree import TESTS, TRAINING
-from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
+from p2pgan.pixels import ImagesU8
 
 SUFFIXES: Final = (".npy", ".npz")
 

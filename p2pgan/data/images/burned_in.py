@@ -11,7 +11,7 @@ from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.layout import are_few
 from p2pgan.data.images.rules import ChoiceError
 from p2pgan.data.images.tree import plain
-from p2pgan.data.types import Say
+from p2pgan.text.notes import Say
 
 MAY_SHOW_NAME: Final = "images that may show a name"
 

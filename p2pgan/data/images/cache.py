@@ -23,10 +23,9 @@ from platformdirs import user_cache_path
 from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.decode import DIGEST_BYTES
 from p2pgan.data.images.rules import Rules
-from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
-from p2pgan.files import made_whole
-from p2pgan.system.files import keep_secret
+from p2pgan.files import keep_secret, made_whole
+from p2pgan.pixels import ImagesU8
 
 MAGIC: Final = b"p2pgan images 3\n"
 """The trailer that identifies this file layout."""

@@ -17,7 +17,8 @@ from p2pgan.data.images.rules import ChoiceError
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import as_text
 from p2pgan.data.images.words import common_folders, side_of
-from p2pgan.data.types import ImagesU8, Say
+from p2pgan.pixels import ImagesU8
+from p2pgan.text.notes import Say
 
 Flags = npt.NDArray[np.bool_]
 

@@ -25,8 +25,8 @@ from p2pgan.data.images.levels import (
     no_data_of,
 )
 from p2pgan.data.images.rules import Rules
-from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
+from p2pgan.pixels import ImagesU8
 
 MODES: Final = {1: "L", 3: "RGB"}
 """Pillow's names of gray and colored images, by number of channels."""

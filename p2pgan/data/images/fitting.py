@@ -29,9 +29,10 @@ from p2pgan.data.images.mask_pixels import Values
 from p2pgan.data.images.rules import PROGRESS, Rules, room_for, with_progress
 from p2pgan.data.images.sequences import Sequences
 from p2pgan.data.images.tree import ImageEntry, ImageTree
-from p2pgan.data.types import ImagesU8, Say, silent
 from p2pgan.errors import DataError
+from p2pgan.pixels import ImagesU8
 from p2pgan.system.limits import usable_cores
+from p2pgan.text.notes import Say, silent
 
 DARK: Final = 64
 """Images with no brighter pixel are reported: their value range may have been misread."""

@@ -18,8 +18,8 @@ from PIL import Image, ImageOps
 
 from p2pgan.config.image_form import CT_WINDOWS, Window, window_of
 from p2pgan.data.images.rules import Rules
-from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
+from p2pgan.pixels import ImagesU8
 
 Values = npt.NDArray[Any]
 

@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 from PIL import Image
 
-from p2pgan.config.mask_labels import ANY, REST, VOID, Meaning, values_of
+from p2pgan.config.image_form import ANY, REST, VOID, Meaning, values_of
 from p2pgan.data.images import nifti
 from p2pgan.data.images.decode import Geometry, Page
 from p2pgan.data.images.mask_pixels import (
@@ -38,8 +38,9 @@ from p2pgan.data.images.mask_survey import (
     without_strays,
 )
 from p2pgan.data.images.rules import ChoiceError, Rules
-from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
+from p2pgan.pixels import ImagesU8
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import count_text, names_text
 
 _TURNS: Final[dict[int, Callable[[np.ndarray], np.ndarray]]] = {

@@ -13,7 +13,7 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image, ImageOps
 
-from p2pgan.config.mask_labels import REST
+from p2pgan.config.image_form import REST
 from p2pgan.data.images import dicom, nifti, tiff
 from p2pgan.data.images.archive import HEAD_BYTES, refuse_pointer
 from p2pgan.data.images.decode import UNREADABLE, frames_of, orientation_of

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 import msgspec
 import numpy as np
 
-from p2pgan.config.mask_labels import ANY, INDEX_MAX, LABELS_MAX, REST, Meaning, values_of
+from p2pgan.config.image_form import ANY, INDEX_MAX, LABELS_MAX, REST, Meaning, values_of
 from p2pgan.data.images.archive import files_in
 from p2pgan.data.images.cache import load, save
 from p2pgan.data.images.mask_pixels import (

@@ -23,8 +23,8 @@ from p2pgan.data.images.words import (
     side_of,
     words_of,
 )
-from p2pgan.data.types import Say
 from p2pgan.errors import DataError
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import names_text
 
 _MANY: Final = 16

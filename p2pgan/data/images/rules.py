@@ -15,11 +15,11 @@ from typing import Final, NamedTuple, TypeVar
 
 import numpy as np
 
-from p2pgan.config.image_form import ReadingPlan
-from p2pgan.config.mask_labels import Meaning
-from p2pgan.data.types import ImagesU8, Say, silent
+from p2pgan.config.image_form import Meaning, ReadingPlan
 from p2pgan.errors import DataError
+from p2pgan.pixels import ImagesU8
 from p2pgan.system.limits import free_memory
+from p2pgan.text.notes import Say, silent
 from p2pgan.text.wording import bytes_text
 
 _IN_MEMORY_BYTES: Final = 1 << 27

@@ -36,8 +36,8 @@ from p2pgan.data.images.tree import (
     spellings,
 )
 from p2pgan.data.images.words import are_known_people, is_id, may_be_patients
-from p2pgan.data.types import Say, silent
 from p2pgan.errors import DataError
+from p2pgan.text.notes import Say, silent
 from p2pgan.text.wording import names_text
 
 

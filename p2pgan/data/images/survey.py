@@ -41,8 +41,8 @@ from p2pgan.data.images.levels import Frame, Levels
 from p2pgan.data.images.rules import Rules, with_progress
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.data.images.units import common_units
-from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
+from p2pgan.pixels import ImagesU8
 from p2pgan.seeds import EVERYONE, stream
 
 FEW_COLORED: Final = 0.125

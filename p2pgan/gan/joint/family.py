@@ -23,10 +23,15 @@ from p2pgan.gan.joint.disagreement import ITERATIONS_MIN, findings, taught_class
 from p2pgan.gan.joint.discriminator import JointDiscriminator
 from p2pgan.gan.joint.examples import Examples
 from p2pgan.gan.joint.features import Features, frozen_network, views_of
-from p2pgan.gan.joint.moving import MOVED_MAX, move_sites
 from p2pgan.gan.joint.networks import JointGenerator, new_joint
 from p2pgan.gan.joint.recipe import recipe_of
-from p2pgan.gan.joint.site_table import VALUE_MAX, SiteTable, keeping_newest_rows
+from p2pgan.gan.joint.site_table import (
+    MOVED_MAX,
+    VALUE_MAX,
+    SiteTable,
+    keeping_newest_rows,
+    move_sites,
+)
 from p2pgan.gan.joint.small_groups import merge_shares
 from p2pgan.gan.joint.step import JointTask
 from p2pgan.gan.joint.tuned import TunedGenerator
@@ -36,8 +41,7 @@ from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.scoring import dino, resnet
 from p2pgan.gan.sites.building import model_from
 from p2pgan.gan.sites.family import Family, Finding, Setup, SiteImages
-from p2pgan.gan.sites.groups import AGE_UNIT, SIZE_UNIT, WARM_UP, SizeTable
-from p2pgan.gan.sites.merging import Merger
+from p2pgan.gan.sites.groups import AGE_UNIT, SIZE_UNIT, WARM_UP, Merger, SizeTable
 from p2pgan.text.wording import count_text, names_text
 
 _PROBED: Final = 16

@@ -17,12 +17,12 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.config.mask_labels import LABELS_MAX, VOID
+from p2pgan.config.image_form import LABELS_MAX, VOID
 from p2pgan.gan.joint.examples import Sight, oriented
 from p2pgan.gan.joint.features import augmented
 from p2pgan.gan.joint.losses import pooled
 from p2pgan.gan.joint.networks import JointGenerator
-from p2pgan.gan.scoring.dice import overlap_loss
+from p2pgan.gan.scoring.utility import overlap_loss
 
 UNSEEN: Final = VOID
 """The label of the pixels that lie outside all views. Like void ones, they count in no loss."""

@@ -11,10 +11,16 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.model import Model
 from p2pgan.gan.modules.attributes import saved
 from p2pgan.gan.modules.contents import selected_state
-from p2pgan.gan.modules.shared import is_below, with_aliases
+from p2pgan.gan.modules.model import Task, has
 from p2pgan.gan.modules.state import CPU
-from p2pgan.gan.modules.task import Task, has
-from p2pgan.gan.modules.task_network import TaskLayer, layer_of, task_samples, with_state
+from p2pgan.gan.modules.task_network import (
+    TaskLayer,
+    is_below,
+    layer_of,
+    task_samples,
+    with_aliases,
+    with_state,
+)
 from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.text.wording import names_text
 

@@ -13,9 +13,8 @@ from torch.nn.functional import softplus
 from p2pgan.gan.losses import Curve
 from p2pgan.gan.modules.adapters import HOOKS, DiscriminatorAdapter, heads
 from p2pgan.gan.modules.layer import ModuleLayer, recordable
-from p2pgan.gan.modules.model import Model
+from p2pgan.gan.modules.model import Model, Task
 from p2pgan.gan.modules.state import copied, seeded, tensors_of
-from p2pgan.gan.modules.task import Task
 from p2pgan.gan.players import Player
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed, Game

@@ -24,6 +24,7 @@ from torch.overrides import TorchFunctionMode
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.layers import Layer, Linear, Pullback, Reshape, Slot, leaky_relu, relu, tanh
+from p2pgan.gan.model import Init, Network
 from p2pgan.gan.modules.state import (
     EXCLUSIVE,
     Entry,
@@ -34,7 +35,6 @@ from p2pgan.gan.modules.state import (
     tensors_of,
     values_of,
 )
-from p2pgan.gan.networks import Init, Network
 from p2pgan.user_code import blamed
 
 # Converts a user's multilayer perceptron to a chain of built-in layers.

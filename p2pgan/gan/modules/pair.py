@@ -1,19 +1,29 @@
-"""Converts a user's modules, `Model`, `Learner` or `Task` into a model that nodes can train."""
+"""Converts a user's modules, `Model`, `Learner` or `Task` into a model that nodes can train.
+
+Modules with equal outlines can exchange vectors. `repr` would miss what `forward` does, and changes
+with PyTorch's version. Here each PyTorch layer, and each function that the user's code calls, is
+written as its name and non-default arguments. File names, comments, the names of the user's classes
+and all weights are left out.
+"""
 
 import hashlib
+import inspect
 import itertools
 import math
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from contextvars import copy_context
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 import torch
 from torch import Tensor, nn
+from torch.overrides import TorchFunctionMode
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
+from p2pgan.gan.losses import Objective
 from p2pgan.gan.model import Model as Built
 from p2pgan.gan.modules import preparing, task_network, trial
 from p2pgan.gan.modules.adapters import (
@@ -22,14 +32,17 @@ from p2pgan.gan.modules.adapters import (
     GeneratorAdapter,
     heads,
 )
-from p2pgan.gan.modules.copies import copy_of
+from p2pgan.gan.modules.copies import all_seeded, copy_of
 from p2pgan.gan.modules.game import PlainGan
 from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.modules.learner import (
     Learner,
+    LearnerAdapter,
+    Outputs,
+    classifies,
+    input_shape,
 )
-from p2pgan.gan.modules.model import Model
-from p2pgan.gan.modules.outline import outline
+from p2pgan.gan.modules.model import Model, Task, has
 from p2pgan.gan.modules.preparing import (
     FROZEN,
     called,
@@ -39,12 +52,229 @@ from p2pgan.gan.modules.preparing import (
     is_function,
     layer_for,
 )
-from p2pgan.gan.modules.randomness import all_seeded
-from p2pgan.gan.modules.single import single_of
-from p2pgan.gan.modules.state import seeded, values_of
-from p2pgan.gan.modules.task import Task, has
+from p2pgan.gan.modules.state import copied, entries_of, seeded, values_of
+from p2pgan.gan.modules.trial import trial_inputs
 from p2pgan.types import Net
 from p2pgan.user_code import Brought, blamed, own_name
+
+READS: Final = frozenset({"item", "tolist", "numpy", "nonzero", "__bool__", "__float__", "__int__"})
+"""Calls that read tensor values. Tracing stops there, as later steps may depend on the weights."""
+
+WITHOUT_EFFECT: Final = frozenset(
+    {"inplace", "training", "to", "cpu", "float", "contiguous", "clone", "__get__"}
+)
+"""Arguments and functions that change no value."""
+
+
+def outline(adapter: Adapter, x: Tensor, *, training: bool = False) -> list[str]:
+    """Describes a user's wrapped module as lines of text, one per operation and per tensor.
+
+    The operations are traced on the batch `x`. The lines are used to compare architectures.
+    """
+    tried, steps = copied(adapter).train(training), _Steps()
+    layers = {
+        part: f"{name} {_layer(part)}".strip()
+        for name, part in tried.module.named_modules()
+        if type(part).forward.__module__.startswith("torch.")
+        and type(part).forward not in (nn.Sequential.forward, nn.Module.forward)
+    }
+    for part in layers:
+        part.register_forward_pre_hook(lambda part, _: steps.enter(layers[part]), prepend=True)
+        part.register_forward_hook(lambda *_: steps.hide(-1))
+    tried.module.register_forward_pre_hook(lambda *_: steps.hide(-1), prepend=True)
+    tried.module.register_forward_hook(lambda *_: steps.hide(1))
+    with seeded(0), torch.no_grad(), steps:
+        tried(x)
+    tensors = [
+        f"{' = '.join(entry.names)} of {entry.shape}"
+        + (", not trained" if entry.slot.is_buffer else "")
+        for entry in entries_of(adapter.module)
+    ]
+    others = [line for line in layers.values() if line not in steps.lines]
+    return [*steps.lines, *others, *tensors]
+
+
+class _Steps(TorchFunctionMode):
+    """Records the calls of the user's code, but not those inside PyTorch's layers or our
+    adapters."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.lines: list[str] = []
+        self._hidden = 1
+
+    def hide(self, levels: int) -> None:
+        self._hidden += levels
+
+    def enter(self, line: str) -> None:
+        if not self._hidden:
+            self.lines.append(line)
+        self.hide(1)
+
+    def __torch_function__(
+        self,
+        func: Callable[..., Any],
+        types: object,
+        args: Sequence[Any] = (),
+        kwargs: Mapping[str, Any] | None = None,
+    ) -> Any:
+        result = func(*args, **(kwargs or {}))
+        name = getattr(func, "__name__", "")
+        if self._hidden or name in WITHOUT_EFFECT:
+            return result
+        if name in READS:
+            self.hide(1)
+        elif any(isinstance(part, Tensor) for part in heads(result)):
+            given = [*filter(None, map(_plain, args)), *_unusual(func, kwargs or {})]
+            self.lines.append(f"{name.strip('_')}({', '.join(given)})")
+        return result
+
+
+def _layer(layer: nn.Module) -> str:
+    kind: Any = next(k for k in type(layer).__mro__ if k.__module__.startswith("torch."))
+    own = {name: vars(layer).get(name) for name in inspect.signature(kind.__init__).parameters}
+    return f"{kind.__name__}({', '.join(_unusual(kind.__init__, own))})"
+
+
+def _unusual(function: Callable[..., Any], given: Mapping[str, Any]) -> list[str]:
+    """Returns `name=value` for each argument that has a plain, non-default value."""
+    usual: dict[str, str] = {}
+    with suppress(ValueError, TypeError):  # built-in functions have no signature
+        usual = {n: _plain(p.default) for n, p in inspect.signature(function).parameters.items()}
+    texts = {name: _plain(value) for name, value in given.items() if name not in WITHOUT_EFFECT}
+    return [f"{name}={text}" for name, text in texts.items() if text not in ("", usual.get(name))]
+
+
+def _plain(value: object) -> str:
+    """Formats a number, string, slice or tuple of these, and returns "" for anything else.
+
+    A tuple of equal values is written as one value.
+    """
+    if isinstance(value, tuple | list):
+        parts = list(filter(None, map(_plain, value)))
+        return f"({', '.join(parts)})" if len({*parts}) > 1 else "".join(parts[:1])
+    if isinstance(value, slice):
+        return ":".join(map(_plain, (value.start, value.stop, value.step))).removesuffix(":")
+    if isinstance(value, float):
+        return f"{value:g}"
+    return str(value) if isinstance(value, int | str) else ""
+
+
+class InputForm(NamedTuple):
+    """The shape of one input of a `Learner`, and whether it consists of integers."""
+
+    shape: trial.Shape
+    is_integer: bool = False
+
+    def __str__(self) -> str:
+        return f"takes {self.shape} integers" if self.is_integer else f"takes {self.shape}"
+
+
+def learner_adapter(
+    code: Brought, form: InputForm, seed: int, *, sends_frozen: bool = False
+) -> LearnerAdapter:
+    """Returns a wrapped copy of a learner's module, with the initial weights for a seed."""
+    expected = f"a module that can be copied and takes inputs of shape {form.shape}"
+    with torch.inference_mode(False), all_seeded(seed):
+        own = called(code).module
+        with blamed(expected, code.place):
+            adapter = LearnerAdapter(for_training(own), takes_integers=form.is_integer)
+            filled(adapter, form.shape, sends_frozen=sends_frozen)
+    return adapter
+
+
+def _with_targets(loss: Any) -> Any:
+    """Returns a learner's loss as a function of outputs and targets, even if it takes none."""
+    if loss is None or isinstance(loss, nn.Module):
+        return loss
+    try:
+        inspect.signature(loss).bind("outputs", "targets")
+    except TypeError:
+        return lambda outputs, _: loss(outputs)
+    except ValueError:  # PyTorch's built-in functions have no signature
+        pass
+    return loss
+
+
+def single_of(
+    code: Brought,
+    text_of: Callable[[object], str],
+    *,
+    sends_frozen: bool,
+    form: InputForm | None = None,
+) -> Built:
+    """Builds the internal model from a user's `Learner`, or from a function that returns one.
+
+    `form` describes its inputs, if real examples have shown them.
+    """
+    learner, place = called(code), code.place
+    if not any(parameter.requires_grad for parameter in learner.module.parameters()):
+        message = "the module has no trainable parameters"
+        raise ConfigError(message=message, at=place, hint="unfreeze it with `requires_grad_()`")
+    form = form or InputForm(input_shape(learner, place))
+    shape, function = form.shape, _with_targets(learner.loss)
+    if isinstance(function, nn.Module) and any(one.requires_grad for one in function.parameters()):
+        line = f"the parameters of the loss at {place} are not trained; {trial.OWN_STEP}"
+        warnings.warn(line, stacklevel=1)
+
+    # A run builds its initial weights later, when the trial's inputs must still be at hand.
+    context = copy_context()
+
+    def adapter(seed: int) -> LearnerAdapter:
+        return context.copy().run(learner_adapter, code, form, seed, sends_frozen=sends_frozen)
+
+    module, x = adapter(0), trial_inputs((trial.batch(),), shape)
+    with blamed(f"a module that takes inputs of shape {shape}", place):
+        y = copied(module)(x.clone())
+        lines = tuple(
+            f"network: {line}" for line in (str(form), *outline(module, x), *frozen_names(module))
+        )
+        several = copied(module).outputs(x.clone())
+        steps = "\n".join(outline(module, x, training=True)).encode()
+    is_batch = isinstance(y, Tensor) and y.shape[:1] == (trial.batch(),)
+    if not is_batch or (classifies(learner) and (y.dim() != 2 or y.shape[1] < 2)):
+        raise ConfigError(
+            expected="the module to return "
+            + ("logits of shape (batch, classes)" if is_batch else "one output per input"),
+            got=f"shape {tuple(y.shape)} for {len(x)} inputs"
+            if isinstance(y, Tensor)
+            else f"`{type(y).__name__}`",
+            at=place,
+            hint="for regression, pass a loss such as `loss=nn.MSELoss()`" if is_batch else "",
+        )
+    if isinstance(several, tuple | list):
+        if function is None:
+            message = "the module has several outputs, so the `Learner` needs a `loss` function"
+            raise ConfigError(message=message, at=place)
+        function = Outputs(function, tuple(tuple(one.shape[1:]) for one in several))
+    elif function is None and y.dim() > 2:  # a label for each pixel
+        function = nn.functional.cross_entropy
+    layer = layer_for(module, shape, place, "network")
+    if layer.trained < len(layer.entries):  # a buffer may switch dropout on later
+        layer = replace(layer, traits=replace(layer.traits, is_random=True))
+    # The user may later modify a module that was passed as an object, so use our copy.
+    network = ModuleNetwork(
+        (layer,), lines, adapter if is_function(code.value) else lambda _: module
+    )
+    objective = Objective(
+        outputs=tuple(y.shape[1:]),
+        function=function,
+        classifies=classifies(learner),
+        place=place,
+    )
+    weights = b"".join(values.numpy().tobytes() for values in values_of(module, layer.entries))
+    identity = f"{network.digest()} {objective.classifies} {text_of(learner.loss)}"
+    return models.single(
+        network,
+        shape,
+        objective,
+        name=own_name(code.label or "learner", identity),
+        batch_size=learner.batch_size,
+        learning_rate=learner.learning_rate or 0.0,
+        outline=lines,
+        fingerprint=hashlib.blake2b(steps + weights, digest_size=8).hexdigest(),
+        place=place,
+    )
 
 
 def register(code: Brought, text_of: Callable[[object], str] = repr) -> str:

@@ -17,14 +17,12 @@ from p2pgan.gan.model import Completion, Model
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.gan.modules import trial
 from p2pgan.gan.modules.adapters import HOOKS, Adapter
-from p2pgan.gan.modules.copies import copy_of, in_training
+from p2pgan.gan.modules.copies import all_seeded, copy_of, in_training
 from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
 from p2pgan.gan.modules.learner import has_hooks
-from p2pgan.gan.modules.randomness import all_seeded
-from p2pgan.gan.modules.shared import part_at
+from p2pgan.gan.modules.model import Task
 from p2pgan.gan.modules.state import copied, fix_frozen
-from p2pgan.gan.modules.task import Task
-from p2pgan.gan.modules.task_network import TaskNetwork, layer_of, lazy_names, with_layer
+from p2pgan.gan.modules.task_network import TaskNetwork, layer_of, lazy_names, part_at, with_layer
 from p2pgan.gan.modules.trial import trial_inputs
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import Brought, blamed

@@ -15,12 +15,18 @@ from p2pgan.devices import to_device
 from p2pgan.errors import ConfigError
 from p2pgan.gan.modules.attributes import restore_module, restored, saved
 from p2pgan.gan.modules.contents import selected_state
-from p2pgan.gan.modules.copies import copy_of, in_training
-from p2pgan.gan.modules.randomness import own_randomness
-from p2pgan.gan.modules.shared import moved, put, values_in
+from p2pgan.gan.modules.copies import copy_of, in_training, own_randomness
+from p2pgan.gan.modules.model import Task, has
 from p2pgan.gan.modules.state import CPU
-from p2pgan.gan.modules.task import Task, has
-from p2pgan.gan.modules.task_network import TaskLayer, local_state_of, numbers_of, warn_of_lost
+from p2pgan.gan.modules.task_network import (
+    TaskLayer,
+    local_state_of,
+    moved,
+    numbers_of,
+    put,
+    values_in,
+    warn_of_lost,
+)
 from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed

@@ -16,17 +16,15 @@ from torch import Tensor, nn
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.layers import Linear
-from p2pgan.gan.model import Completion, Model
+from p2pgan.gan.losses import Objective
+from p2pgan.gan.model import Completion, Model, Network
 from p2pgan.gan.modules import trial
+from p2pgan.gan.modules.copies import all_seeded
 from p2pgan.gan.modules.layer import ModuleLayer, ModuleNetwork, ModuleTraits
 from p2pgan.gan.modules.learner import Learner, classifies
-from p2pgan.gan.modules.pair import register
+from p2pgan.gan.modules.pair import InputForm, learner_adapter, register, single_of
 from p2pgan.gan.modules.preparing import called
-from p2pgan.gan.modules.randomness import all_seeded
-from p2pgan.gan.modules.single import InputForm, learner_adapter, single_of
 from p2pgan.gan.modules.trial import EXAMPLES
-from p2pgan.gan.networks import Network
-from p2pgan.gan.objective import Objective
 from p2pgan.user_code import Brought, own_name
 
 

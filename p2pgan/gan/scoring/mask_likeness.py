@@ -11,7 +11,7 @@ from typing import Final, Literal, NamedTuple
 
 import numpy as np
 
-from p2pgan.config.mask_labels import VOID
+from p2pgan.config.image_form import VOID
 
 Trait = Literal["frequency", "area", "objects", "thinness", "x", "y", "spread", "contact"]
 

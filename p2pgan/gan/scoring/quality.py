@@ -18,9 +18,16 @@ import torch
 from torch import Tensor
 
 from p2pgan.devices import beside_float64, in_float64
-from p2pgan.gan.scoring.margins import KnownReference, Origins, joined, margins
 from p2pgan.gan.scoring.scorer import Scorer
-from p2pgan.gan.scoring.scores import Reference, activations, scores_of
+from p2pgan.gan.scoring.scores import (
+    KnownReference,
+    Origins,
+    Reference,
+    activations,
+    joined,
+    margins,
+    scores_of,
+)
 from p2pgan.gan.scoring.search import DUPLICATE_MAX, Search, are_duplicates
 
 # --------------------------------------------------------------------------------------------------

@@ -21,8 +21,7 @@ from torch import Tensor
 
 from p2pgan.config.model_kind import ModelKind
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.sites.groups import SizeTable
-from p2pgan.gan.sites.merging import Merger
+from p2pgan.gan.sites.groups import Merger, SizeTable
 
 if TYPE_CHECKING:
     from p2pgan.gan.cohort import Cohort

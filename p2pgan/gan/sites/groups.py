@@ -1,16 +1,22 @@
-"""Keeps the table of each site's image counts inside the generator.
+"""Keeps the table of each site's image counts inside the generator, and protects it in merges.
+
+Such a piece has one writer at a time, so of two copies the newer one wins.
 
 Shape letters: K classes, S slots, J clusters, P values of the generator.
+
+Shape letters: P values of the generator, S slots.
 """
 
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 from torch import Tensor
+
+from p2pgan.types import Net
 
 _HASHES: Final = 256
 """The number of places at which the search for a slot can begin."""
@@ -126,3 +132,45 @@ WARM_UP: Final = 64
 def iterations_of(ages: Tensor) -> list[int]:
     """Returns the iterations that some ages stand for."""
     return [round(age * AGE_UNIT) for age in ages.nan_to_num(0).clamp(0, _AGE_MAX).tolist()]
+
+
+class Merger(NamedTuple):
+    """Who merges generators. By default it is a simulator, which has no row and sees them all."""
+
+    slot: int | None = None
+    is_resumed: bool = False
+    """Whether the site goes on from a checkpoint in which it had met others."""
+    is_trusting: bool = True
+    """Whether it believes rows that no honest peer would send."""
+    faint: Sequence[int] = ()
+    """The places of the other generators that count too little to bring their training along."""
+
+
+def newer(own: Sequence[Tensor], other: Sequence[Tensor]) -> Tensor:
+    """Returns the mask of the slots in which the versions `other` are later than the `own` ones.
+
+    Each further version `(S,)` breaks the ties of those before it. In a full tie, `own` stays.
+    """
+    is_newer_S = other[0] > own[0]
+    if own[1:]:
+        is_newer_S |= (other[0] == own[0]) & newer(own[1:], other[1:])
+    return is_newer_S
+
+
+def copy_slots(own: Sequence[Tensor], other: Sequence[Tensor], is_wanted_S: Tensor) -> None:
+    """Copies the wanted slots of `other` into `own`. The slot is each tensor's first dimension."""
+    for mine, theirs in zip(own, other, strict=True):
+        # Indexing by the mask would wait for a GPU.
+        mine.copy_(theirs.where(is_wanted_S.view(-1, *[1] * (mine.dim() - 1)), mine))
+
+
+def counts_guarded(
+    table: SizeTable | None, net: Net, own_P: Tensor, arrivals: Mapping[str, Tensor]
+) -> AbstractContextManager[None]:
+    """Returns a context in which each sender in `arrivals` can change only its own counts.
+
+    It does nothing unless `own_P` is a generator with such counts, under robust aggregation.
+    """
+    if net != "G" or table is None or table.is_trusting:
+        return nullcontext()
+    return table.guarded(own_P, arrivals)

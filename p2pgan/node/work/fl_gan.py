@@ -18,7 +18,7 @@ from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import RowViews
 from p2pgan.gan.players import follow_round
-from p2pgan.gan.sites.merging import counts_guarded
+from p2pgan.gan.sites.groups import counts_guarded
 from p2pgan.mixing.averaging import rounded_up
 from p2pgan.mixing.coordinator import Server, combined, fair, shares, stretch
 from p2pgan.mixing.guard import step_of

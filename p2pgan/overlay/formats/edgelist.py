@@ -22,8 +22,17 @@ from typing import Any, Final
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import NUMERIC, Attributes, Overlay, RawEdge, RawGraph, RawNode, composed
 from p2pgan.overlay.properties import property_of, with_bytes
-from p2pgan.text.numbers import GROUPED, Notation, ambiguous, readings
-from p2pgan.text.table import Row, Table, column_name, is_comment, table_of
+from p2pgan.text.table import (
+    GROUPED,
+    Notation,
+    Row,
+    Table,
+    ambiguous,
+    column_name,
+    is_comment,
+    readings,
+    table_of,
+)
 
 # Reads tables with one edge per row, as typed by hand or exported from spreadsheets.
 #

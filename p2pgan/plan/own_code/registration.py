@@ -5,9 +5,8 @@ from collections.abc import Mapping
 from typing import Any, TypeVar
 
 from p2pgan.errors import ConfigError
-from p2pgan.gan.autograd_loss import differentiated
 from p2pgan.gan.losses import OWN_LOSSES
-from p2pgan.gan.own_loss import Loss
+from p2pgan.gan.own_loss import Loss, differentiated
 from p2pgan.mixing.algorithms import ALGORITHMS, OWN_ALGORITHMS
 from p2pgan.mixing.own import Algorithm, Rule
 from p2pgan.mixing.own_calls import OwnCode, described

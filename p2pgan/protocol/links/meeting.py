@@ -27,7 +27,7 @@ from msgspec.structs import replace
 from p2pgan.config.sites import edition_number
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Reply, Send
-from p2pgan.protocol.links.handover import Connection, is_from_member
+from p2pgan.protocol.links.charter import Connection, is_from_member
 from p2pgan.protocol.links.handshake import other_protocol
 from p2pgan.protocol.messages import (
     MAX_LISTED,

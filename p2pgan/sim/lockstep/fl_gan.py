@@ -18,7 +18,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.sites.merging import counts_guarded
+from p2pgan.gan.sites.groups import counts_guarded
 from p2pgan.mixing.coordinator import Server, combined, fair, mean_rows, select, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import rounded

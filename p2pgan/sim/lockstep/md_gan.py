@@ -26,7 +26,7 @@ from p2pgan.gan.hardware import even, products_in, threads_of_calls
 from p2pgan.gan.judges import Opinion, Reminder
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.md_gan import Batches, Fakes, criticise, dense, sparse
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Network
 from p2pgan.gan.players import Player, UpdateCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.tasks import Losses, mean_losses

@@ -1,21 +1,27 @@
-"""One run in lockstep, from its configuration to its run directory."""
+"""One run in lockstep, from its configuration to its run directory, and its snapshots.
+
+A ZIP archive without compression, written and read piece by piece: `head`, and `RANK/NUMBER` for
+the pieces of every process (`p2pgan.gan.serialisation`).
+"""
 
 import hashlib
+import itertools
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, nullcontext
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Literal
+from zipfile import ZIP_STORED, BadZipFile, ZipFile, ZipInfo
 
 import msgspec
+import numpy as np
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE
-from p2pgan.data.types import Say
-from p2pgan.errors import ConfigError, RankLostError
-from p2pgan.files import remove_parts, with_room
+from p2pgan.errors import CheckpointError, ConfigError, RankLostError
+from p2pgan.files import made_whole, remove_parts, with_room, write_atomic
 from p2pgan.mixing.algorithms import SystemName
 from p2pgan.plan import start
 from p2pgan.plan.components import Clock
@@ -23,6 +29,7 @@ from p2pgan.plan.images import unheard
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.promise import recorded
+from p2pgan.plan.reading import has_secrets
 from p2pgan.plan.start import begin, first_record, versions
 from p2pgan.plan.validation import check_own_draw
 from p2pgan.protocol.stopping import SAVING_SHARE, Chore
@@ -32,7 +39,6 @@ from p2pgan.record.writer import exclusive, rewind
 from p2pgan.results.scoring_step import keep_before_divergence
 from p2pgan.results.summary import Outcome, summary
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.gossip import Lockstep, check_size
 from p2pgan.sim.lockstep.md_gan import JointLockstep, MdGanLockstep
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -41,8 +47,140 @@ from p2pgan.sim.output import (
     open_log,
 )
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
+from p2pgan.stored.splits import other_cause, resumes_with_any_split
 from p2pgan.system.signals import Interrupt, terminable
+from p2pgan.text.notes import Say
 from p2pgan.text.wording import count_text
+
+
+class Head(msgspec.Struct, frozen=True, kw_only=True):
+    """The metadata in a simulation's saved state, used to validate it and to resume from it.
+
+    It says which log records and sample images existed when the state was saved.
+    """
+
+    format: Literal[1] = 1
+    ranks: int
+    data: str
+    """`data_digest` of the run."""
+    records: int
+    """Number of records in the log."""
+    wall_s: float
+    samples: list[str]
+    """The result of `sample_files` at the time of the snapshot."""
+
+
+def data_digest(plan: LoadedPlan) -> str:
+    """Returns a digest of the training images, the shards and the overlay."""
+    digest = hashlib.sha256(repr(plan.overlay.neighbor_indices()).encode())
+    data = plan.dataset
+    for array in (*plan.shards.values(), data.images, data.labels):
+        digest.update(np.ascontiguousarray(array).data)
+    return digest.hexdigest()
+
+
+def sample_files(directory: RunDirectory) -> list[str]:
+    """Returns the paths of the sample images saved so far, relative to the run directory."""
+    paths = directory.path.glob("nodes/*/samples/[0-9]*.png")
+    return sorted(path.relative_to(directory.path).as_posix() for path in paths)
+
+
+def write(directory: RunDirectory, head: Head, pieces: Iterable[tuple[str, bytes]]) -> None:
+    """Atomically writes the file that a simulation resumes from: metadata and named byte strings.
+
+    Raises:
+        CheckpointError: if the file cannot be written.
+    """
+    with made_whole(directory.state, CheckpointError) as part, ZipFile(part, "w") as archive:
+        for name, data in itertools.chain([("head", msgspec.json.encode(head))], pieces):
+            archive.writestr(ZipInfo(name), data)
+
+
+@contextmanager
+def opened(
+    directory: RunDirectory, plan: LoadedPlan, rank: int, ranks: int
+) -> Iterator[tuple[Head, Iterator[bytes]]]:
+    """Opens a simulation's saved state; yields its metadata and one process's byte strings.
+
+    `rank` is the number of that process, and `ranks` the number of processes.
+
+    Raises:
+        CheckpointError: if the state is missing, damaged or from another run. Decoding errors
+            inside the `with` block are converted too.
+    """
+    at = str(directory.state)
+    way_out = "to start a new run from the saved networks, use `--from CHECKPOINT`"
+    if not directory.state.is_file():
+        raise CheckpointError(
+            message="cannot resume: the run has no saved state to continue from",
+            at=at,
+            hint=way_out,
+        )
+    try:
+        with ZipFile(directory.state) as archive:
+            if any(entry.compress_type != ZIP_STORED for entry in archive.infolist()):
+                raise BadZipFile("compressed entries")
+            head = msgspec.json.decode(archive.read("head"), type=Head)
+            if head.ranks != ranks:
+                message = f"cannot resume with {ranks} process(es): the run used {head.ranks}"
+                raise CheckpointError(message=message, at=at, hint="start as many as the run used")
+            is_same = head.data == data_digest(plan)
+            if not (is_same or resumes_with_any_split(directory, plan)):
+                message = (
+                    "cannot resume: the images, their split among nodes or the overlay changed"
+                    + other_cause(directory)
+                )
+                raise CheckpointError(message=message, at=at, hint=way_out)
+            yield head, (archive.read(f"{rank}/{number}") for number in itertools.count())
+    except (
+        BadZipFile,
+        OSError,
+        EOFError,
+        LookupError,
+        ValueError,
+        TypeError,
+        RuntimeError,
+        msgspec.DecodeError,
+    ) as error:
+        raise CheckpointError(
+            message=f"cannot resume: the saved state is unreadable ({error})", at=at, hint=way_out
+        ) from None
+
+
+# Counts the steps of DP-SGD that a simulation has taken on private images, over all its starts.
+#
+# A run resumes from a state that may be older than its last scores, samples and networks. It takes
+# the steps since then again, with new secret noise, so they spend ε once more.
+
+_NAME: Final = "private-steps.json"
+
+
+def book_next_round(simulation: Simulation) -> None:
+    """Records the next round's steps before they run. Raises `CheckpointError` if that fails."""
+    plan = simulation.plan
+    if has_secrets(plan.config) and not plan.price.is_once:
+        steps = min(simulation.iterations + plan.exchange_every, plan.config.iterations)
+        content = msgspec.json.encode(simulation.repeated + steps)
+        write_atomic(simulation.directory.path / _NAME, content, CheckpointError)
+
+
+def repeated_steps(simulation: Simulation) -> int:
+    """Returns how many of the booked steps a restored simulation has lost.
+
+    Raises:
+        CheckpointError: if their record cannot be read.
+    """
+    path = simulation.directory.path / _NAME
+    if not path.is_file():
+        return 0
+    try:
+        return max(0, msgspec.json.decode(path.read_bytes(), type=int) - simulation.iterations)
+    except (OSError, msgspec.DecodeError) as error:
+        raise CheckpointError(
+            message=f"cannot read the record of the spent privacy budget: {error}",
+            at=str(path),
+            hint="restore the file from a backup",
+        ) from None
 
 
 def _split(plan: LoadedPlan, *arguments: Any) -> Simulation:
@@ -134,7 +272,7 @@ class _Run:
             self.simulation, has_new_settings = simulation, True
             if directory is out:
                 head = ranks.everywhere(lambda: self._restore(simulation))
-                simulation.repeated = ranks.everywhere(lambda: snapshot.repeated_steps(simulation))
+                simulation.repeated = ranks.everywhere(lambda: repeated_steps(simulation))
                 start.check_budget(plan, directory, repeated=simulation.repeated)
                 has_new_settings = ranks.everywhere(
                     lambda: ranks.is_first and _rewind(simulation, head)
@@ -145,7 +283,7 @@ class _Run:
                 simulation.records = stack.enter_context(log)
                 if has_new_settings:
                     simulation.records.write(first_record(plan))
-                snapshot.book_next_round(simulation)
+                book_next_round(simulation)
             with self.interrupt:  # a first interrupt must not break off the saving
                 try:
                     interrupted = self._play(simulation)
@@ -171,17 +309,17 @@ class _Run:
         if simulation.records is None:
             list(pieces)  # sends them to the first process
             return
-        self.data_digest = self.data_digest or snapshot.data_digest(simulation.plan)
-        head = snapshot.Head(
+        self.data_digest = self.data_digest or data_digest(simulation.plan)
+        head = Head(
             ranks=self.ranks.link.count,
             data=self.data_digest,
             records=self.earlier_records + simulation.records.mark(),
             wall_s=self._elapsed_s(),
-            samples=snapshot.sample_files(simulation.directory),
+            samples=sample_files(simulation.directory),
         )
-        snapshot.write(simulation.directory, head, pieces)
+        write(simulation.directory, head, pieces)
 
-    def _restore(self, simulation: Simulation) -> snapshot.Head:
+    def _restore(self, simulation: Simulation) -> Head:
         """Checks the saved state of a run to resume, loads it, and returns its metadata.
 
         It does not change the run directory.
@@ -192,8 +330,8 @@ class _Run:
         saved = (directory.state, directory.summary, *map(directory.checkpoint, plan.nodes))
         if saves_by_time and not any(path.exists() for path in saved):
             # The run ended before its first checkpoint, so it starts over.
-            return snapshot.Head(ranks=link.count, data="", records=0, wall_s=0, samples=[])
-        with snapshot.opened(directory, plan, link.rank, link.count) as (head, pieces):
+            return Head(ranks=link.count, data="", records=0, wall_s=0, samples=[])
+        with opened(directory, plan, link.rank, link.count) as (head, pieces):
             simulation.restore(pieces)
         is_longer = plan.config.iterations > start.stored_config(directory).iterations
         if simulation.patience.is_over and is_longer:
@@ -253,7 +391,7 @@ class _Run:
             simulation.offer_state()
             raise KeyboardInterrupt
         if self.ranks.is_first and not simulation.patience.is_over:
-            snapshot.book_next_round(simulation)
+            book_next_round(simulation)
         engine, now_s = simulation.plan.config.engine, time.monotonic()
         self.saves = self.saves or Chore(engine.checkpoint_s, SAVING_SHARE, self.began_s)
         is_due = self.saves.is_due(now_s)
@@ -308,7 +446,7 @@ def _early_ends(simulation: Simulation) -> Iterator[str]:
         yield f"ended early: {waited} without a lower mean {title}"
 
 
-def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
+def _rewind(simulation: Simulation, head: Head) -> bool:
     """Removes the log records and files written after the state being resumed was saved.
 
     `head` is that state's metadata. Returns whether the settings must be logged again, because they
@@ -322,7 +460,7 @@ def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
             path.unlink()
     directory.summary.unlink(missing_ok=True)
     remove_parts(directory.path)
-    for name in {*snapshot.sample_files(directory)} - {*head.samples}:
+    for name in {*sample_files(directory)} - {*head.samples}:
         (directory.path / name).unlink()
     recorded(simulation.plan, None, directory)
     keys = (*start.KEYS, "score.patience", "engine.checkpoint_every", "engine.checkpoint_s")
@@ -355,7 +493,7 @@ def fingerprint(plan: LoadedPlan) -> str:
         overlay="",  # may be a local path; the edges count
         engine=msgspec.structs.replace(config.engine, threads=None, block_nodes=None),
     )
-    parts = (common, overlay.nodes, snapshot.data_digest(plan), versions())
+    parts = (common, overlay.nodes, data_digest(plan), versions())
     return hashlib.blake2b(msgspec.json.encode(parts, enc_hook=str), digest_size=16).hexdigest()
 
 

@@ -20,7 +20,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.properties import iteration_times
 from p2pgan.text import table as tables
 from p2pgan.text.decoding import decode
-from p2pgan.text.numbers import Notation
+from p2pgan.text.table import Notation
 
 NODE = "node"
 """The column of the nodes' ids."""

@@ -12,6 +12,7 @@ import msgspec
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, config_from, read_settings
 from p2pgan.errors import ConfigError, RecordError
+from p2pgan.files import replace_file
 from p2pgan.node.saving import RELEASED, ledger_beside
 from p2pgan.plan.guarantee import read_ledger
 from p2pgan.plan.loaded import LoadedPlan
@@ -23,8 +24,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import exclusive
 from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual.run import Progress, new_run, prepared, run_to_end
-from p2pgan.stored.recordings import check_run
-from p2pgan.system.files import replace_file
+from p2pgan.stored.logs import check_run
 
 ASIDE: Final = ".resumed"
 """The folder in the run directory that holds the replay until it ends."""

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pgan.gan.cohort import Trainees
-from p2pgan.node.members import KnownMembers, Views, timing_of
+from p2pgan.node.machine_inputs import KnownMembers, Views, timing_of
 from p2pgan.node.roles import assemble
 from p2pgan.node.saving import NodePlace, Resumption
 from p2pgan.node.work.gossip import CohortWork, Row

@@ -14,14 +14,12 @@ from torch import Tensor
 from p2pgan.config.run import RunConfig
 from p2pgan.config.virtual import KEY as SCENARIO
 from p2pgan.config.virtual import changes
-from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.files import natural
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.averaging import distances_from_mean
-from p2pgan.node.machine_inputs import neighbors_of
-from p2pgan.node.members import timing_of
+from p2pgan.node.machine_inputs import neighbors_of, timing_of
 from p2pgan.node.results import Simulated, sum_up
 from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import write_checkpoint
@@ -52,7 +50,7 @@ from p2pgan.sim.output import (
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
 from p2pgan.sim.virtual.checks.invariant import Trace
-from p2pgan.sim.virtual.checks.members import has_views
+from p2pgan.sim.virtual.checks.nodes import has_views
 from p2pgan.sim.virtual.connected import FEW_NODES
 from p2pgan.sim.virtual.faults import Outage, outages, planned_outages, resolved
 from p2pgan.sim.virtual.hardware import Disk, iterations_s, speeds
@@ -63,7 +61,7 @@ from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
 from p2pgan.sim.virtual.world import MachineStep, NodeFactory, Observers, Physics, Watch, World
 from p2pgan.system.signals import Interrupt
 from p2pgan.text.escaping import shell_word
-from p2pgan.text.notes import note
+from p2pgan.text.notes import Say, note
 from p2pgan.types import COORDINATOR, NETS, Net
 
 LOOKS_PER_RUN: Final = 10

@@ -20,8 +20,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DISTANCE
 from p2pgan.gan.checkpoint import Memory
 from p2pgan.gan.layers import Linear, Reshape
-from p2pgan.gan.model import Model
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import Model, Network
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.algorithms import algorithm

@@ -11,8 +11,8 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.record.comparable import summary_lacks_tests
 from p2pgan.record.history import figure_in
+from p2pgan.record.scores import summary_lacks_tests
 from p2pgan.record.verdict import FOR_UNEVEN, minds_skew
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, names_text

@@ -21,12 +21,11 @@ from msgspec.structs import replace
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import Metric, networks_of, shown_metrics, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
-from p2pgan.record.comparable import plus_minus
 from p2pgan.record.history import figure_in
 from p2pgan.record.parts import is_there
 from p2pgan.record.problems import nears_images, outcome_lines
 from p2pgan.record.rundir import Log, RunDirectory
-from p2pgan.record.scores import FORGOTTEN
+from p2pgan.record.scores import FORGOTTEN, plus_minus
 from p2pgan.record.traffic import kinds_table
 from p2pgan.record.verdict import status_and_title
 from p2pgan.text.escaping import printable, shell_word

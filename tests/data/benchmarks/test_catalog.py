@@ -9,8 +9,7 @@ import pytest
 
 from p2pgan.data.benchmarks.catalog import CONTENTS, FOLDERS, REMOTES, Remote
 from p2pgan.data.benchmarks.download import is_original
-from p2pgan.data.benchmarks.formats import read_plain
-from p2pgan.data.benchmarks.read import find_file
+from p2pgan.data.benchmarks.read import find_file, read_plain
 from p2pgan.data.datasets import DATASETS
 
 REMOTE_FILES = [remote for remotes in REMOTES.values() for remote in remotes]

@@ -22,7 +22,7 @@ from p2pgan.data.benchmarks.download import (
     is_original,
     verify,
 )
-from p2pgan.data.benchmarks.formats import read_plain
+from p2pgan.data.benchmarks.read import read_plain
 from p2pgan.errors import DataError
 
 CONTENTS = bytes(range(256)) * 4000

@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.data.benchmarks.catalog import CONTENTS
-from p2pgan.data.benchmarks.formats import (
+from p2pgan.data.benchmarks.read import (
     check_labels,
     idx_of_csv,
     parse_cifar,

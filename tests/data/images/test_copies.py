@@ -7,7 +7,7 @@ from p2pgan.data.images.copies import copied_tests, with_near_copies
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.tree import ImageEntry
-from p2pgan.data.types import silent
+from p2pgan.text.notes import silent
 
 IMAGES = np.random.default_rng(0).integers(20, 230, (6, 3, 32, 32), dtype=np.uint8)
 CHECKERS = np.indices((32, 32)).sum(0) % 2 * 2 - 1

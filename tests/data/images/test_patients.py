@@ -10,8 +10,8 @@ from p2pgan.data.images.patients import Groups, grouped, tell
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.tree import ImageEntry
 from p2pgan.data.images.words import may_be_patients
-from p2pgan.data.types import silent
 from p2pgan.errors import DataError
+from p2pgan.text.notes import silent
 
 
 def groups(tags, together, **rules):

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.joint.blends import LEVERAGE_MAX, Blender, Blends
 from p2pgan.gan.joint.examples import Described
+from p2pgan.gan.joint.md_gan_step import LEVERAGE_MAX, Blender, Blends
 from tests.gan.sites.stand_ins import DESCRIBED, examples_of
 
 

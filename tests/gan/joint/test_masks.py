@@ -8,14 +8,14 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from p2pgan.config.mask_labels import VOID
+from p2pgan.config.image_form import VOID
 from p2pgan.data.example_sites import drawn_shapes
 from p2pgan.gan.joint import masks
 from p2pgan.gan.joint.examples import Described
 from p2pgan.gan.joint.features import views_of
 from p2pgan.gan.joint.networks import JointGenerator, new_joint
 from p2pgan.gan.joint.small_groups import SmallGroups
-from p2pgan.gan.scoring.dice import dice_by_label, overlap_loss
+from p2pgan.gan.scoring.utility import dice_by_label, overlap_loss
 from tests.gan.sites.stand_ins import examples_of
 
 

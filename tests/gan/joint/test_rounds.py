@@ -15,8 +15,7 @@ from p2pgan.data.example_sites import drawn_shapes
 from p2pgan.gan.checkpoint import to_bytes
 from p2pgan.gan.joint import family
 from p2pgan.gan.joint.replay import ReplayBatch
-from p2pgan.gan.sites.groups import AGE_UNIT, SIZE_UNIT
-from p2pgan.gan.sites.merging import Merger
+from p2pgan.gan.sites.groups import AGE_UNIT, SIZE_UNIT, Merger
 from p2pgan.plan.defaults import with_settings
 from tests.gan.joint.plain_loop import Row, Site, nudged
 from tests.gan.sites.plans import plan_of

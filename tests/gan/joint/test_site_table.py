@@ -19,8 +19,7 @@ from p2pgan.gan.joint.family import JointFamily
 from p2pgan.gan.joint.networks import JointGenerator
 from p2pgan.gan.joint.replay import Attendance
 from p2pgan.gan.joint.site_table import SiteTable, Tenure, are_alike, keeping_newest_rows
-from p2pgan.gan.sites.groups import AGE_UNIT
-from p2pgan.gan.sites.merging import Merger
+from p2pgan.gan.sites.groups import AGE_UNIT, Merger
 from p2pgan.overlay.files import from_node_link
 from p2pgan.plan.merging import RowKeeper
 from p2pgan.plan.slots import size_table_of

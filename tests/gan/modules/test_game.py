@@ -10,10 +10,10 @@ from torch import nn
 from torch.nn.functional import softplus
 
 from p2pgan.gan.losses import loss
+from p2pgan.gan.model import Network
 from p2pgan.gan.modules import game
 from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
 from p2pgan.gan.modules.model import Model
-from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Player, Sgd
 from p2pgan.gan.training_step import Batch, Feed, Game
 

@@ -13,9 +13,7 @@ import p2pgan
 from p2pgan.data.memory import Stream
 from p2pgan.errors import ConfigError
 from p2pgan.gan.modules import dependence, preparing
-from p2pgan.gan.modules.copies import copy_of
-from p2pgan.gan.modules.randomness import all_seeded, reseed
-from p2pgan.gan.modules.shared import put, shared_entries, values_in
+from p2pgan.gan.modules.copies import all_seeded, copy_of, reseed
 from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.stepping import OwnStep
 from p2pgan.gan.modules.task_network import (
@@ -24,6 +22,9 @@ from p2pgan.gan.modules.task_network import (
     local_state_of,
     model_of,
     numbers_of,
+    put,
+    shared_entries,
+    values_in,
     with_state,
 )
 from p2pgan.gan.serialisation import packed

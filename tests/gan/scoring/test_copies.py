@@ -9,13 +9,13 @@ from scipy import stats
 
 from p2pgan.api.audit import _findings
 from p2pgan.data.datasets import Dataset
-from p2pgan.gan.scoring.copies import (
+from p2pgan.gan.scoring.leaks import (
+    Attack,
     FoundCopies,
     chance_of,
     chance_of_preference,
     feature_ratios,
 )
-from p2pgan.gan.scoring.leaks import Attack
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.pixels import to_float
 from p2pgan.results.audit import Auditor

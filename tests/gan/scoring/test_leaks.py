@@ -7,13 +7,14 @@ import pytest
 import torch
 from scipy import stats
 
-from p2pgan.gan.scoring.copies import FALSE_ALARM, FoundCopies
 from p2pgan.gan.scoring.leaks import (
     AUC_WANTED,
+    FALSE_ALARM,
     LEAK_MAX,
     Attack,
     CopyPower,
     Estimate,
+    FoundCopies,
     MembershipPower,
     by_gaussian,
     by_nearest_sample,

@@ -6,15 +6,16 @@ import torch
 from scipy import stats
 
 from p2pgan.config.scorers import TESTS_MIN, Uncertainty, as_numbers, of_numbers
-from p2pgan.gan.scoring.margins import (
+from p2pgan.gan.scoring.scores import (
     KnownReference,
     Origins,
+    Reference,
     _Factors,
     _quantile,
+    frechet_distance,
     joined,
     margins,
 )
-from p2pgan.gan.scoring.scores import Reference, frechet_distance
 
 
 def known(features, patients=None, labels=None, share=1.0):

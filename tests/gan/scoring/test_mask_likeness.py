@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from p2pgan.config.mask_labels import VOID
+from p2pgan.config.image_form import VOID
 from p2pgan.data.example_sites import drawn_shapes
 from p2pgan.gan.scoring.mask_likeness import differences
 

@@ -7,8 +7,7 @@ import pytest
 import torch
 from scipy import stats
 
-from p2pgan.gan.scoring.copies import FoundCopies, chance_of_preference, feature_ratios
-from p2pgan.gan.scoring.leaks import thumbnails
+from p2pgan.gan.scoring.leaks import FoundCopies, chance_of_preference, feature_ratios, thumbnails
 from p2pgan.gan.scoring.search import DUPLICATE_MAX, Search, are_blank, are_duplicates
 from tools.studies.audit import patterns
 

@@ -6,8 +6,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.scoring.alignment import _Details, blurred
-from p2pgan.gan.scoring.alterations import ALTERATIONS, altered
+from p2pgan.gan.scoring.alignment import ALTERATIONS, _Details, altered, blurred
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.gan.scoring.search import Search, in_parts
 

@@ -5,7 +5,7 @@ import pytest
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import decode, encode
-from p2pgan.protocol.links.handover import Giver, Taker
+from p2pgan.protocol.links.charter import Giver, Taker
 from p2pgan.protocol.links.meeting import NO_IMAGES, Meeting, Proposal
 from p2pgan.protocol.messages import PROTOCOL_VERSION, AskStart, Begun, Hello, Invitation
 

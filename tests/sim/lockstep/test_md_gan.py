@@ -23,8 +23,8 @@ from p2pgan.config.training import TrainConfig as Train
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.layers import Linear
 from p2pgan.gan.md_gan import kept_values
+from p2pgan.gan.model import Network
 from p2pgan.gan.models import MODELS, model
-from p2pgan.gan.networks import Network
 from p2pgan.mixing.coordinator import first_places, moved
 from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare

@@ -14,8 +14,8 @@ from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.md_gan import Fakes, criticise
+from p2pgan.gan.model import Network
 from p2pgan.gan.models import MODELS, model
-from p2pgan.gan.networks import Network
 from p2pgan.gan.training_step import Batch
 from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare

@@ -6,8 +6,8 @@ from torch.utils.flop_counter import FlopCounterMode
 
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import BatchNorm, Linear, Reshape, leaky_relu
+from p2pgan.gan.model import Network
 from p2pgan.gan.models import model
-from p2pgan.gan.networks import Network
 from tools.benches.counts import Iteration, Products, iteration, products, state_bytes
 from tools.benches.plain import PlainNode
 

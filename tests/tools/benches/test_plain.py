@@ -7,8 +7,8 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.layers import Linear, MinibatchDiscrimination
+from p2pgan.gan.model import Network
 from p2pgan.gan.models import model
-from p2pgan.gan.networks import Network
 from p2pgan.seeds import EVERYONE, stream
 from tools.benches.plain import PlainNode, module, train_plain
 

@@ -8,7 +8,7 @@ import pytest
 from p2pgan.record.problems import KINDS, worded
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Problem
-from p2pgan.views.terminal.result import coverage_text, details, ending_lines
+from p2pgan.views.terminal.overview import coverage_text, details, ending_lines
 
 ROW = {"mean": 12.0, "std": 0.25, "min": 11.5, "max": 12.5, "samples": 50}
 UNSURE = {"margin": 1.5, "of_tests": 1.2, "of_samples": 0.9, "margin_all": None}

@@ -26,11 +26,13 @@ from p2pgan.sim.virtual.checks.invariant import (
     See,
     Story,
 )
-from p2pgan.sim.virtual.checks.members import LinksHeal, MemberTablesHeal, PartialViewsHeal
 from p2pgan.sim.virtual.checks.nodes import (
     BoundedMemory,
     BoundedWaits,
+    LinksHeal,
     LoadableCheckpoints,
+    MemberTablesHeal,
+    PartialViewsHeal,
     UniqueDiscriminators,
 )
 from p2pgan.sim.virtual.checks.sums import CommonSums, Masses, Mixtures

@@ -19,7 +19,7 @@ from p2pgan.protocol.messages import Summing
 from p2pgan.protocol.vectors.exchanges import RESEND_MAX_S
 from p2pgan.record import schema
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Obey, Read, See, handlers
-from p2pgan.sim.virtual.checks.members import HEALED_S, LEAVES
+from p2pgan.sim.virtual.checks.nodes import HEALED_S, LEAVES
 from p2pgan.sim.virtual.world import MachineStep
 from p2pgan.types import NETS, SUMMANDS_MIN, Net
 

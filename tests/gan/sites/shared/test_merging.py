@@ -3,8 +3,14 @@
 import pytest
 import torch
 
-from p2pgan.gan.sites.groups import AGE_UNIT, SizeTable, iterations_of
-from p2pgan.gan.sites.merging import copy_slots, counts_guarded, newer
+from p2pgan.gan.sites.groups import (
+    AGE_UNIT,
+    SizeTable,
+    copy_slots,
+    counts_guarded,
+    iterations_of,
+    newer,
+)
 
 
 def test_versions_compare_as_tuples_do_and_the_own_one_wins_a_tie():

@@ -8,7 +8,7 @@ import pytest
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import CheckFailed, ConfigError
 from p2pgan.sim.virtual.checks.checkers import SWEEP_S, SWEEPS_PER_WHOLE
-from p2pgan.sim.virtual.checks.members import LinksHeal
+from p2pgan.sim.virtual.checks.nodes import LinksHeal
 from tests.sim.virtual import planted
 from tests.sim.virtual.trials import TRIAL_NODES, Recorded, clean_trial
 from tools.trials import DURATION_S, END_S, checked_run, drawn

@@ -10,7 +10,7 @@ from p2pgan.errors import CheckFailed
 from p2pgan.protocol.links.handshake import Outward
 from p2pgan.protocol.phases import Phase
 from p2pgan.sim.virtual.checks.invariant import OutageHistory
-from p2pgan.sim.virtual.checks.members import (
+from p2pgan.sim.virtual.checks.nodes import (
     HEALED_S,
     LinksHeal,
     MemberTablesHeal,
