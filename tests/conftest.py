@@ -14,7 +14,7 @@ from p2pgan.daemon.up import forks
 from p2pgan.record.schema import Body
 from p2pgan.record.writer import RecordWriter
 
-pytest_plugins = ["tests.isolation", "tests.selection", "tests.shortcuts"]
+pytest_plugins = ["tests.isolation", "tests.savings", "tests.selection", "tests.shortcuts"]
 
 os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # before torch is loaded; see p2pgan.cli.app
 

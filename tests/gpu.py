@@ -16,7 +16,7 @@ import torch
 from torch import Tensor
 from torch.multiprocessing.reductions import StorageWeakRef
 from torch.overrides import TorchFunctionMode
-from torch.utils._pytree import tree_leaves, tree_map
+from torch.utils._pytree import tree_map
 
 from p2pgan.plan import device_check
 
@@ -36,7 +36,16 @@ def _memory(tensor):
 
 
 def _tensors(*values):
-    return [one for one in tree_leaves(values) if isinstance(one, Tensor)]
+    """Returns the tensors at any depth. Every call comes here, and `tree_leaves` is far slower."""
+    found = []
+    for value in values:
+        if isinstance(value, Tensor):
+            found.append(value)
+        elif isinstance(value, list | tuple):
+            found += _tensors(*value)
+        elif isinstance(value, dict):
+            found += _tensors(*value.values())
+    return found
 
 
 def _names_gpu(value):

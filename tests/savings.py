@@ -9,16 +9,13 @@ from functools import cache
 
 import typer.main
 import typer.testing
-import xxhash
 
 from p2pgan.api import briefing
-from p2pgan.gan import checkpoint
 from p2pgan.gan.scoring import dino, efficientnet, resnet
 from p2pgan.views.report import page
 
-_check_weights, _checkpoint_digest = resnet._check, checkpoint._digest
+_check_weights = resnet._check
 _PINNED = {resnet.WEIGHTS.sha256, dino.WEIGHTS.sha256, efficientnet.WEIGHTS.sha256}
-_digests = {}
 
 
 @cache
@@ -33,30 +30,12 @@ def check_weights_once(path, sha256):
     return _check_weights(path, sha256)
 
 
-def quick_digest(tensors, state):
-    """Tells contents apart as a checkpoint's SHA-256 does, in a small part of its time."""
-    digest = xxhash.xxh3_128()
-    for tensor in tensors.values():
-        digest.update(tensor.numpy().data)
-    digest.update(state)
-    return digest.hexdigest()
-
-
-def digest_once(tensors, state):
-    """Returns a checkpoint's SHA-256, which is computed only for content that is new."""
-    key = quick_digest(tensors, state)
-    if key not in _digests:
-        _digests[key] = _checkpoint_digest(tensors, state)
-    return _digests[key]
-
-
 def skip_sync(descriptor):
     """No test cuts the power, so none waits for the disk. A closed file is still an error."""
     os.fstat(descriptor)
 
 
 resnet._check = check_weights_once
-checkpoint._digest = digest_once
 os.fsync = skip_sync
 page._template = cache(page._template)
 briefing._TRIAL_S = 0.02  # a command times its training for a moment only
