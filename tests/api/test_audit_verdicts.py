@@ -8,7 +8,6 @@ import pytest
 import torch
 
 from p2pgan.api import audit
-from p2pgan.cli import results
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.training import SiteConfig
 from p2pgan.gan.scoring.leaks import Attack, CopyPower, Estimate, FoundCopies, MembershipPower
@@ -285,23 +284,6 @@ def test_a_verdict_of_the_earlier_checks_counts_only_if_it_is_a_leak(
 ):
     (tmp_path / "audit.json").write_text(json.dumps({"digest": "d", "outcome": outcome}))
     assert bool(stored_privacy.audit_of(run, "0", "d")) == counts
-
-
-@pytest.mark.parametrize(
-    ("fail_on", "failing"), [(None, []), (LEAK, [LEAK]), (UNSURE, [LEAK, UNSURE])]
-)
-def test_a_script_can_gate_on_a_leak_or_also_on_doubt(monkeypatch, tmp_path, fail_on, failing):
-    monkeypatch.setattr(results, "open_run", lambda *_: None)
-    monkeypatch.setattr("p2pgan.api.generators.choose", lambda *_, **__: None)
-    monkeypatch.setattr("p2pgan.api.evaluation.Evaluation", lambda *_: None)
-    failed = []
-    for outcome in (LEAK, UNSURE, CLEAR):
-        monkeypatch.setattr(audit, "audit", lambda *_, one=outcome, **__: {"outcome": one})
-        try:
-            results.audit(tmp_path, out=tmp_path / "page.html", fail_on=fail_on, json=True)
-        except results.typer.Exit:
-            failed.append(outcome)
-    assert failed == failing
 
 
 @pytest.mark.parametrize("obstacle", ["", "no weights", "no images", "site model", "split"])

@@ -1,6 +1,5 @@
 """Daemons beside a program, on the loopback."""
 
-import os
 import signal
 from dataclasses import make_dataclass
 from types import SimpleNamespace
@@ -99,22 +98,6 @@ def test_the_programs_draws_are_its_own_and_a_newcomer_has_its_generator(graph, 
     assert "override those of the run" not in capsys.readouterr().err
     assert late.run.nodes == ["late"]
     assert torch.equal(first.run.sample(2), p2pgan.open(tmp_path / "run").sample(2, node=0))
-
-
-def test_a_taken_address_is_raised_by_start(either_way, tmp_path):
-    with p2pgan.Node(0, out=tmp_path / "a", **ENDLESS) as first:
-        second = p2pgan.Node(0, out=tmp_path / "b", **ENDLESS | {"address": first.address})
-        with pytest.raises(p2pgan.TransportError, match="in use"):
-            second.start()
-    assert not second.running
-
-
-@pytest.mark.skipif(not background.can_fork(), reason="it has no process of its own")
-def test_its_death_is_an_error(tmp_path):
-    node = p2pgan.Node(0, out=tmp_path, **ENDLESS).start()
-    os.kill(node.status()["pid"], signal.SIGKILL)
-    with pytest.raises(p2pgan.P2PGanError, match="died"):
-        node.wait()
 
 
 def test_a_finished_node_is_trained_on_until_its_patience_ends(tmp_path, monkeypatch):

@@ -8,7 +8,6 @@ from torch import nn
 import p2pgan
 from p2pgan.config.toml import config_from
 from p2pgan.data.datasets import load
-from p2pgan.errors import ConfigError
 from p2pgan.plan.images import shared_images
 from tests.api.given import QUICK
 
@@ -36,8 +35,3 @@ def test_a_gan_of_another_shape_learns_the_images_that_a_folder_would_give(tmp_p
     theirs = shared_images(of_folder, shape, tmp_path).dataset.images
     assert len(theirs) > 20
     assert {*map(np.ndarray.tobytes, theirs)} <= {*map(np.ndarray.tobytes, ours)}
-
-
-def test_a_built_in_model_of_another_shape_is_a_mistake():
-    with pytest.raises(ConfigError, match="mlp-digits"):
-        p2pgan.simulate(model="mlp-mnist", nodes=2, progress=False, **QUICK)

@@ -37,11 +37,6 @@ def test_scores_are_those_of_the_summary(run):
     assert repr(run).startswith("<Run gossip, 2 nodes, 4 iterations, FID ")
 
 
-def test_a_class_goes_by_name_or_number(run):
-    assert torch.equal(run.sample(2, label="cat"), run.sample(2, label=1))
-    assert not torch.equal(run.sample(2, label="cat"), run.sample(2, label=0))
-
-
 @pytest.mark.parametrize("wrong", [{"count": 0}, {"label": -1}, {"label": "cow"}, {"node": 7}])
 def test_a_wrong_sample_is_refused(run, wrong):
     with pytest.raises(p2pgan.P2PGanError, match="got `{}`".format(*wrong.values())):

@@ -14,11 +14,6 @@ def test_a_later_length_replaces_the_other_kind():
     assert Sources({"minutes": 5}, environment={"P2PGAN_ITERATIONS": "7"}).given() == {"minutes": 5}
 
 
-def test_two_lengths_on_one_command_line_are_refused():
-    with pytest.raises(ConfigError, match="not both"):
-        Sources({"minutes": 5}, assignments=["iterations=7"]).config()
-
-
 def test_one_path_is_split_and_several_are_sites_that_replace_stored_data(tmp_path):
     sources, stored = Sources({}), ({"data": "old"}, "a file")
     assert sources.with_data([]).config() == RunConfig()

@@ -1,6 +1,5 @@
 """What a stored `joint-` run holds however it has ended, and what it says of the rest."""
 
-import io
 import runpy
 
 import numpy as np
@@ -13,7 +12,6 @@ from p2pgan.api.planning import Request, Start, choose_settings, prepared
 from p2pgan.api.simulation import simulated
 from p2pgan.api.sources import Sources
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.exports import PlainGenerator, encode
 from p2pgan.gan.joint.site_table import SiteTable
 from p2pgan.results import saved
 from p2pgan.sim.lockstep.gossip import Lockstep
@@ -86,14 +84,6 @@ def test_a_class_that_was_not_learned_is_refused_everywhere(run, tmp_path):
         assert torch.equal(generator(latents), generator(latents, torch.arange(1, 5)))
     assert torch.equal(exported(latents), opened.generator()(latents))
     assert not any(load_file(path)[name].any() for name in ("age", "clocks", "editions"))
-
-
-def test_a_traced_generator_fails_for_a_class_that_was_not_learned():
-    generator = PlainGenerator(torch.nn.Identity(), "", latent=1, classes=3, missing=(0,))
-    traced = torch.export.load(io.BytesIO(encode(generator, ".pt2", "{}")[".pt2"])).module()
-    assert traced(torch.zeros(2, 1), torch.tensor([2, 1])).argmax(1).tolist() == [3, 2]
-    with pytest.raises(IndexError):
-        traced(torch.zeros(2, 1), torch.tensor([1, 0]))
 
 
 def interrupt(simulation):

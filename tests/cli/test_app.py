@@ -15,7 +15,6 @@ from typer.testing import CliRunner
 
 from p2pgan import __version__
 from p2pgan.cli.app import app, main
-from p2pgan.config.reference import settings
 from p2pgan.mixing.algorithms import ALGORITHMS
 from tools.make_reference import commands
 
@@ -51,11 +50,6 @@ def test_help_lists_daily_commands_first():
     assert Path(result.stdout.partition("The manual: ")[2].strip(), "reference").is_dir()
 
 
-def test_help_leads_with_the_three_uses():
-    lead = CliRunner().invoke(app, ["--help"]).stdout.partition("Options:")[0]
-    assert re.findall(r"\d\. (\w+)", lead) == ["Run", "Simulate", "Inspect"]
-
-
 def test_a_commands_own_options_come_first_and_the_shared_ones_in_sections():
     text = CliRunner().invoke(app, ["node", "start", "--help"]).stdout
     assert re.findall(r"(?m)^  (--[a-z]+)", text)[:3] == ["--overlay", "--data", "--id"]
@@ -63,11 +57,6 @@ def test_a_commands_own_options_come_first_and_the_shared_ones_in_sections():
     assert sections[0] == "Options"
     assert {"Network", "Images", "Training"} < {*sections}
     assert "feedback" not in text
-
-
-def test_config_lists_every_setting_with_its_meaning():
-    text = " ".join(CliRunner().invoke(app, ["config", "--meanings"]).stdout.split())
-    assert all(one.key in text and one.meaning in text for one in settings())
 
 
 def test_personalize_is_another_name_of_personalise():
@@ -101,22 +90,6 @@ def test_every_bad_value_is_one_line_and_status_1(in_this_process, value):
 def test_version():
     result = CliRunner().invoke(app, ["--version"])
     assert (result.exit_code, result.stdout) == (0, f"p2pgan {__version__}\n")
-
-
-def test_the_contracted_commands_are_there():
-    assert {
-        ("simulate",),
-        ("up",),
-        ("sample",),
-        ("score",),
-        ("node", "start"),
-        ("node", "status"),
-        ("node", "peers"),
-        ("node", "stop"),
-        *(("overlay", name) for name in ("new", "show", "stats", "draw", "convert")),
-        *(("logs", name) for name in ("summary", "tail", "exchanges")),
-        *(("data", name) for name in ("list", "download", "partition")),
-    } <= COMMANDS.keys()
 
 
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)

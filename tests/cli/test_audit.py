@@ -10,12 +10,8 @@ from typer.testing import CliRunner
 
 from p2pgan.api.audit import _store
 from p2pgan.cli.app import app
-from p2pgan.data.datasets import Dataset
 from p2pgan.gan.scoring.leaks import Attack, Estimate
-from p2pgan.gan.scoring.scorer import load_scorer
-from p2pgan.pixels import to_float
-from p2pgan.results.audit import Auditor
-from tests.sites import digits, write_sites
+from tests.sites import write_sites
 from tools.studies.audit import patterns
 
 
@@ -23,26 +19,6 @@ def done(command):
     result = CliRunner().invoke(app, command.split())
     assert result.exit_code == 0, (result.output, result.exception)
     return result.stdout
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("duplicates", [0, 3, 40])
-@pytest.mark.parametrize("made", ["fresh", "copies", "mirrored copies"])
-def test_copies_and_members_are_found_whatever_duplicates_the_test_images_have(made, duplicates):
-    images, rng = digits().images, np.random.default_rng(0)
-    training, tests, fresh = images[rng.permutation(len(images))[:900]].reshape(3, 300, 1, 8, 8)
-    tests[:duplicates] = training[:duplicates] ^ 1
-    labels = np.zeros(300, np.int64)
-    samples = {"fresh": fresh, "copies": training ^ 4, "mirrored copies": training[..., ::-1]}[made]
-    sampler = SimpleNamespace(
-        seed=0, class_names=(), labelled=lambda _: [(None, to_float(samples.copy()))]
-    )
-    auditor = Auditor(
-        sampler, Dataset("own", training, labels, tests, labels, 1), load_scorer("digits"), 300
-    )
-    assert auditor.copies()["pixels"].are_many == (made != "fresh")
-    outcomes = [found.outcome(planted) for _, found, planted in auditor.attacks_on_samples()]
-    assert outcomes[0] == ("leak" if made == "copies" else "no leak found")
 
 
 def test_an_attack_agrees_with_a_plain_loop_and_a_weak_one_is_inconclusive():

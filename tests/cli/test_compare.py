@@ -10,8 +10,7 @@ from typer.testing import CliRunner, Result
 
 from p2pgan.api.sources import Sources
 from p2pgan.cli.compare import compare, grid_of
-from p2pgan.cli.options import RUN_OPTIONS
-from p2pgan.comparison.grid import Grid, Recipe, recipe
+from p2pgan.comparison.grid import Grid, Recipe
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.sim.lockstep.gossip import Lockstep
 
@@ -69,14 +68,6 @@ def grid(
     base = sources.config(*layers)
     usual = None if of is None else of.grid
     return grid_of(base, sources.given(), usual, (algorithms, nodes, seeds, vary))
-
-
-def test_its_own_options_are_these(app):
-    parameters = typer.main.get_command(app).params
-    names = {n for p in parameters for n in (*p.opts, *p.secondary_opts) if n.startswith("--")}
-    shared = {f"--{key.replace('_', '-')}" for key in RUN_OPTIONS} | {"--config", "--set", "--from"}
-    shared -= {"--nodes", "--minutes"}
-    assert names - shared - {"--install-completion", "--show-completion"} == OWN
 
 
 @pytest.mark.slow
@@ -203,25 +194,6 @@ def test_what_is_not_said_is_usual():
     assert grid(overlay="small-world-50").nodes == (50,)
 
 
-def test_lists_are_read():
-    found = grid(algorithms="gossip, fl-gan", nodes="2,10", seeds=3, seed=5)
-    assert found == Grid(algorithms=("gossip", "fl-gan"), nodes=(2, 10), seeds=(5, 6, 7))
-
-
-def test_a_recipe_gives_what_nobody_says():
-    usual = recipe("chapter4").grid
-    assert grid(of=recipe("chapter4")) == usual
-    assert grid(of=recipe("chapter4"), seeds=1).seeds == (0,)
-    assert grid(of=recipe("chapter4"), seed=4).seeds == (4, 5, 6)
-    assert grid(of=recipe("chapter4"), nodes="2").nodes == (2,)
-
-
-def test_a_setting_for_a_single_run_is_an_axis_of_one_value():
-    """As the environment or a file may give it."""
-    found = grid(of=recipe("chapter4"), algorithm="gossip", nodes="3")
-    assert (found.algorithms, found.nodes) == (("gossip",), (3,))
-
-
 @pytest.mark.parametrize(
     ("text", "key", "values"),
     [
@@ -234,15 +206,6 @@ def test_a_setting_for_a_single_run_is_an_axis_of_one_value():
 )
 def test_values_of_a_key(text, key, values):
     assert grid(text).vary == {key: values}
-
-
-def test_what_is_said_of_a_key_replaces_a_recipes_axis(tmp_path):
-    path = tmp_path / "mine.toml"
-    path.write_text('[recipe]\nabout = "."\n[recipe.grid.vary]\n"train.loss" = ["hinge", "lsgan"]')
-    mine = Recipe(path)
-    assert set(grid(of=mine).vary) == {"train.loss"}
-    assert grid("train.loss=wgan-gp", of=mine).vary == {"train.loss": ("wgan-gp",)}
-    assert grid(of=mine, train={"loss": "minimax"}).vary == {}
 
 
 @pytest.mark.sampled

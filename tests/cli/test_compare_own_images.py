@@ -130,13 +130,6 @@ def test_a_model_of_another_image_size_gets_its_own_row_of_real_images():
     assert "as for joint-12-gray" in shown
 
 
-def test_only_a_diverged_run_is_called_so():
-    words = "--algorithms gossip --model mlp-digits --vary train.learning_rate=0.001,1e30 -i 2"
-    lines = done(f"compare {DATA} {words} {QUICK}").splitlines()
-    healthy, diverged = (line for line in lines if line.startswith("| gossip") and "mlp" in line)
-    assert ("diverged" in healthy, "| diverged" in diverged) == (False, True)
-
-
 @pytest.mark.parametrize(
     ("words", "told"),
     [

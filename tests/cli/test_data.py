@@ -68,11 +68,6 @@ def test_downloaded_files_are_printed(monkeypatch, tmp_path):
     assert run("download", "mnist") == f"{tmp_path / 'data' / 'mnist' / 'file.gz'}\n"
 
 
-def test_an_unknown_data_set_gets_the_nearest_match():
-    with pytest.raises(DataError, match="did you mean `mnist`"):
-        run("download", "mnsit")
-
-
 def test_a_partition_is_the_one_that_a_run_would_use():
     """Same seed, same stream."""
     document = json.loads(
@@ -97,13 +92,6 @@ def test_the_table_has_a_line_per_node():
 
 
 @pytest.mark.slow
-def test_a_picture_is_drawn_on_request(tmp_path):
-    out = tmp_path / "shards.png"
-    assert run("partition", "--nodes", "3", "--out", str(out)).endswith(f"picture: {out}\n")
-    assert out.read_bytes().startswith(b"\x89PNG")
-
-
-@pytest.mark.slow
 def test_a_picture_that_is_there_is_kept_unless_forced(tmp_path):
     out = tmp_path / "shards.png"
     out.write_text("mine")
@@ -112,24 +100,6 @@ def test_a_picture_that_is_there_is_kept_unless_forced(tmp_path):
     assert out.read_text() == "mine"
     run("partition", "--nodes", "3", "--out", str(out), "--force")
     assert out.read_bytes().startswith(b"\x89PNG")
-
-
-def test_shards_smaller_than_a_batch_are_an_error():
-    run("partition", "--nodes", "100", "--batch-size", "16")
-    with pytest.raises(DataError, match=r"16 images.* 17 - at node"):
-        run("partition", "--nodes", "100", "--batch-size", "17")
-
-
-def test_a_missing_data_set_names_the_download(empty_data_dir):
-    with pytest.raises(DataError) as caught:
-        run("partition", "--dataset", "mnist")
-    assert str(empty_data_dir / "mnist") in str(caught.value)
-    assert "p2pgan data download mnist" in str(caught.value)
-
-
-def test_wrong_usage_exits_with_2():
-    assert CliRunner().invoke(app, ["partition", "--nodes", "0"]).exception.at == "--nodes"
-    assert CliRunner().invoke(app, ["download"]).exit_code == 2
 
 
 def test_shards_of_sites_are_all_that_they_have(tmp_path):

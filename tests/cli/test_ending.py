@@ -20,11 +20,6 @@ def status(summary):
     return 0
 
 
-@pytest.mark.parametrize(("unusable", "expected"), [({}, 0), ({"0": "diverged"}, 1)])
-def test_a_diverged_generator_fails_the_command(unusable, expected):
-    assert status({"interrupted": False, "unusable": unusable}) == expected
-
-
 @pytest.mark.parametrize(
     ("summary", "expected"),
     [

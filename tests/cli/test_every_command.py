@@ -13,8 +13,6 @@ from tests.sites import write_shaded
 
 pytestmark = pytest.mark.always
 
-SMALL = "--set model=mlp-digits --set exchange_every=5 --set score.scorer=random"
-
 
 @pytest.fixture
 def terminal(tmp_path, monkeypatch):

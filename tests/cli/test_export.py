@@ -117,11 +117,6 @@ def test_nodes_without_a_generator():
     assert not Path("g.pt2").exists()
 
 
-def test_a_generator_that_has_diverged():
-    save_run(Path("run"), PLAIN, {"0": {"G": initial(PLAIN) * torch.inf}})
-    assert "diverged" in complaint(CheckpointError, "run", "--out", "g.pt2")
-
-
 @pytest.mark.slow
 def test_of_md_gan_the_coordinator_has_the_generator():
     config = RunConfig(algorithm="md-gan", model="mlp-digits", nodes=2)

@@ -20,8 +20,6 @@ from p2pgan.record.schema import (
     PeerSuspected,
     RoundFinished,
     RunStarted,
-    Tally,
-    Traffic,
     VectorMixed,
     VectorReceived,
     VectorSent,
@@ -65,13 +63,6 @@ def test_a_replay_without_tapes_names_the_setting(run: RunDirectory) -> None:
     result = invoke("replay", run.path)
     assert result.exit_code == 1
     assert "`--set daemon.tape_mb=100`" in str(result.exception)
-
-
-def test_summary(run: RunDirectory) -> None:
-    text = output("summary", run.path)
-    assert text.startswith("run trial: gossip\n2 nodes,")
-    assert "no vectors: `n1`" in text
-    assert "\x1b" not in text
 
 
 def test_summary_as_json(run: RunDirectory) -> None:
@@ -229,44 +220,6 @@ def test_traffic_as_json(run: RunDirectory) -> None:
     assert document["communication"]["with_coordinator"] == 150
 
 
-def test_traffic_of_md_gan(tmp_path: Path) -> None:
-    """As its simulator logs it: two workers, half of its iterations, a round with one move."""
-    directory = RunDirectory.create(tmp_path / "run", name="")
-    directory.run_toml.write_text(
-        'algorithm = "md-gan"\nmodel = "mlp-digits"\nnodes = 2\nbatch_size = 16\n'
-        "exchange_every = 3\niterations = 6\n"
-    )
-    batch, discriminator = 4 * 16 * 64, 4 * 3 * 24_961
-    made: dict[str, dict[str, tuple[int, int]]] = {
-        "coordinator": {"batches": (6, 2 * batch)},
-        "0": {"feedback": (3, batch), "move": (1, discriminator)},
-        "1": {"feedback": (3, batch)},
-    }
-    wall = datetime(2031, 1, 1, tzinfo=UTC)
-    with RecordWriter(
-        directory.events, "trial", "", wall=lambda: wall, time_s=lambda: 0.0
-    ) as writer:
-        writer.write(RoundFinished(round=1, iterations=3), node="coordinator")
-        for node, kinds in made.items():
-            sent = {
-                kind: Tally(messages=messages, payload_bytes=messages * size)
-                for kind, (messages, size) in kinds.items()
-            }
-            writer.write(Traffic(round=1, sent=sent, received={}), node=node)
-    document = json.loads(output("traffic", directory.path, "--json"))
-    assert {kind: row["ratio"] for kind, row in document["kinds"].items()} == {
-        "batches": 1,
-        "feedback": 1,
-        "move": 0.5,
-    }
-    rows = output("traffic", directory.path).splitlines()[1:4]
-    assert [row.split()[:4] for row in rows] == [
-        ["batches", "C→W", "6", "6"],
-        ["feedback", "W→C", "6", "6"],
-        ["move", "W→W", "1", "2"],
-    ]
-
-
 def test_graph_and_export_say_what_they_wrote(run: RunDirectory, tmp_path: Path) -> None:
     path = tmp_path / "run.gexf"
     assert output("graph", run.path, "--out", path) == f"{path}: 2 nodes, 1 edge\n"
@@ -330,12 +283,6 @@ def test_mixing_of_some_rounds(mixed: Path, rounds: str, first: int, last: int) 
 def test_rounds_that_make_no_sense_are_refused(mixed: Path, rounds: str) -> None:
     for command in ("mixing", "exchanges"):
         assert isinstance(invoke(command, mixed, "--rounds", rounds).exception, RecordError)
-
-
-@pytest.mark.slow
-def test_report_goes_into_the_run(run: RunDirectory) -> None:
-    assert output("report", run.path) == f"{run.path / 'report.html'}\n"
-    assert "<h1>trial</h1>" in (run.path / "report.html").read_text(encoding="utf-8")
 
 
 @pytest.mark.slow

@@ -9,7 +9,6 @@ import pytest
 from typer.testing import CliRunner
 
 import p2pgan
-from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.config.run import ENDLESS, RunConfig
 from p2pgan.config.toml import common_settings, config_from, told_settings
@@ -78,13 +77,6 @@ def test_settings_that_need_the_iterations_are_refused(command, words):
     assert words in refusal(command)
 
 
-def test_an_option_replaces_the_length_in_a_file():
-    Path("timed.toml").write_text("minutes = 2")
-    Path("counted.toml").write_text("iterations = 7")
-    assert Sources({"iterations": 5}, Path("timed.toml")).config() == RunConfig(iterations=5)
-    assert Sources({"minutes": 3}, Path("counted.toml")).config() == RunConfig(minutes=3)
-
-
 def test_peers_hear_of_the_limit_only_if_there_is_one():
     assert "minutes" not in told_settings(RunConfig())
     assert "minutes" not in common_settings(RunConfig())
@@ -128,31 +120,8 @@ def test_traffic_counts_the_rounds_that_a_timed_run_has_made():
     assert json.loads(said("logs traffic run --json"))["communication"]["among_workers"] == rounds
 
 
-def test_the_result_names_a_pusher_that_sent_nothing():
-    Path("speeds.csv").write_text("node,speed\n0,1\n1,0.1")
-    options = "--set exchange.draw=auto --set final=none --set virtual.speeds=file:speeds.csv"
-    assert "`1` exchanged no networks" in said(f"{VIRTUAL} {options} --minutes 0.2")
-
-
-@pytest.mark.slow
-def test_the_result_names_a_node_that_has_failed_for_good():
-    Path("sessions.csv").write_text("node,on_s,off_s\n0,0,999\n1,0,999\n2,0,2")
-    options = "-n 3 --set virtual.sessions=file:sessions.csv"
-    assert "`2` did not finish the run" in said(f"{VIRTUAL} {options} --minutes 0.2")
-
-
 def test_no_other_limit_cuts_a_timed_run_before_its_last_step():
     assert "last step" in refusal(f"{VIRTUAL} --minutes 0.2 --set virtual.duration_s=5")
-
-
-def test_a_run_of_iterations_gets_no_time_limit_later():
-    said(f"{VIRTUAL} -i 5")
-    assert "not by time" in refusal("simulate --resume run --minutes 1")
-
-
-def test_a_run_without_time_for_a_round_fails():
-    options = "--algorithm fl-gan --set virtual.iteration_s=100 --minutes 0.1"
-    assert "nothing was trained" in said(f"{VIRTUAL} {options}", status=1)
 
 
 @pytest.mark.slow

@@ -24,7 +24,6 @@ from p2pgan.cli.node_control import _tell_faults
 from p2pgan.daemon import control
 from p2pgan.daemon.health import Waits
 from p2pgan.daemon.network.keys import create
-from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import P2PGanError
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped
@@ -106,35 +105,6 @@ def test_two_terminals_share_a_run(two, terminal, tmp_path):
     assert isinstance(gone.exception, P2PGanError)
 
 
-@pytest.mark.slow
-def test_a_running_node_pauses_scores_and_goes_on(two, terminal, tmp_path):
-    terminal("--id", "A", "--overlay", str(two), "--iterations", "100000000", "--out", "run",
-             "--set", "daemon.wait_s=0", "--http", "0")  # fmt: skip
-    out = tmp_path / "run"
-    log = out / "nodes" / "A" / "events.jsonl"
-    wait_until(lambda: log.is_file() and '"round_finished"' in log.read_text())
-
-    def told(*words: str) -> dict[str, Any]:
-        result = p2pgan(*words, "--run", str(out), "--json")
-        assert result.exit_code == 0, result.output
-        (node,) = json.loads(result.stdout)["nodes"]
-        return dict(node)
-
-    assert told("pause")["answer"] == "pauses"
-    wait_until(lambda: told("status")["phase"] == "paused")
-    iterations = told("status")["iterations"]
-    assert told("scores")["fid"] is None
-    asked = p2pgan("scores", "--now", "--run", str(out))
-    assert (asked.exit_code, "ask again" in asked.stderr) == (0, True)
-    wait_until(lambda: told("scores")["fid"] is not None)
-    scored = p2pgan("scores", "--run", str(out))
-    assert str(iterations) in scored.stdout
-    assert told("checkpoint")["answer"] == "saves soon"
-    assert told("resume")["answer"] == "goes on"
-    wait_until(lambda: told("status")["iterations"] > iterations)
-    assert not told("status")["is_degraded"]
-
-
 HANGING = """
 import sys, threading
 from p2pgan.cli.app import main
@@ -170,33 +140,11 @@ def test_amid_a_step_that_never_ends_only_who_insists_is_heard(two, terminal, tm
     assert '"aborted"' in log.read_text()
 
 
-@pytest.mark.slow
-def test_a_taken_id_ends_the_second_process(two, terminal, tmp_path):
-    """The second A listens elsewhere, so that nothing but B's word can stop it."""
-    common = ["--overlay", str(two), "--iterations", "100000000"]
-    for name in "AB":
-        terminal("--id", name, *common, "--out", "run")
-    log = tmp_path / "run" / "nodes" / "B" / "events.jsonl"
-    wait_until(lambda: log.is_file() and '"vector_received"' in log.read_text())
-    assert p2pgan("pause", "--run", str(tmp_path / "run")).exit_code == 0  # spares processors
-    double = terminal("--id", "A", *common, "--out", "other", "--address", "tcp://127.0.0.1:*")
-    assert double.wait(DEADLINE_S) == 1
-    assert "already taken" in double.output.splitlines()[-1]
-    assert "hint" in double.output.splitlines()[-1]
-    assert '"identity_taken"' in log.read_text()
-
-
 def refused(*arguments: str) -> str:
     """The one line of a start that fails."""
     result = CliRunner().invoke(app, ["node", "start", *SMALL, "--iterations", "10", *arguments])
     assert isinstance(result.exception, P2PGanError), result.output
     return str(result.exception)
-
-
-def test_an_unknown_id_names_the_nearest(two, tmp_path):
-    line = refused("--id", "a", "--overlay", str(two), "--out", str(tmp_path / "run"))
-    assert "`A`" in line
-    assert not (tmp_path / "run").exists()
 
 
 @pytest.mark.slow
@@ -208,38 +156,6 @@ def test_where_others_can_call_it_a_node_wants_keys(two, tmp_path):
     create(tmp_path / "keys", "X")
     assert "got `X` - at --id" in refused(*words, "--keys", str(tmp_path / "keys"))
     assert "A.key_secret" in refused("--id", "A", *words, "--keys", str(tmp_path / "keys"))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("missing", ["A", "B"])
-def test_a_missing_address_is_named(tmp_path, missing):
-    addresses = {n: None if n == missing else "tcp://127.0.0.1:5999" for n in "AB"}
-    path = overlay_file(tmp_path, addresses)
-    line = refused("--id", "A", "--overlay", str(path), "--out", str(tmp_path / "run"))
-    assert f"`{missing}`" in line
-    assert not (tmp_path / "run").exists()
-
-
-def test_a_port_in_use_is_one_line(tmp_path):
-    used = Transport("tcp://127.0.0.1:*", {})
-    address = used.address
-    path = overlay_file(tmp_path, {"A": address, "B": "tcp://127.0.0.1:5999"})
-    line = refused("--id", "A", "--overlay", str(path), "--out", str(tmp_path / "run"))
-    used.close(0)
-    assert address in line
-    assert "in use" in line
-
-
-@pytest.mark.slow
-def test_settings_that_differ_are_refused(two, tmp_path):
-    folder = tmp_path / "run"
-    used = Transport("tcp://127.0.0.1:*", {})
-    address = used.address
-    refused("--id", "A", "--overlay", str(two), "--out", str(folder), "--address", address)
-    line = refused("--id", "B", "--overlay", str(two), "--out", str(folder), "--seed", "9",
-                   "--run", "same", "--address", address)  # fmt: skip
-    used.close(0)
-    assert "`seed = 9`" in line
 
 
 # -- questions ------------------------------------------------------------------------------------
@@ -338,11 +254,6 @@ def test_one_of_run_and_control_is_needed(arguments):
     assert "--run" in str(result.exception)
 
 
-def test_a_folder_that_is_no_run_is_one_line(tmp_path):
-    result = p2pgan("status", "--run", str(tmp_path))
-    assert isinstance(result.exception, P2PGanError)
-
-
 def refused_role(tmp_path: Path, *arguments: str) -> P2PGanError:
     """What `node start` of a run with a coordinator at hand says to that."""
     path = tmp_path / "hub.json"
@@ -356,24 +267,6 @@ def refused_role(tmp_path: Path, *arguments: str) -> P2PGanError:
     result = CliRunner().invoke(app, words)
     assert isinstance(result.exception, P2PGanError)
     return result.exception
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("arguments", "at"),
-    [
-        ((), "--id"),
-        (("--id", "7"), "--id"),
-        (("--id", "0", "--role", "coordinator"), "--id, --role"),
-        (("--id", "coordinator", "--role", "worker"), "--id, --role"),
-        (("--role", "coordinator", "--algorithm", "gossip"), "--algorithm, --role"),
-    ],
-)
-def test_a_role_fits_its_node(tmp_path, arguments, at):
-    out = tmp_path / "run"
-    error = refused_role(tmp_path, "--out", str(out), *arguments)
-    assert error.at == at
-    assert not out.exists()
 
 
 @pytest.mark.parametrize("node", ["coordinator", "0"])

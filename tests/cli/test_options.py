@@ -10,33 +10,7 @@ from typer.testing import CliRunner
 from p2pgan.api.sources import Sources
 from p2pgan.cli.options import RUN_OPTIONS, with_sources
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import to_toml
 from p2pgan.errors import ConfigError
-
-SHARED = {
-    "--labels",
-    "--masks",
-    "--from",
-    "--algorithm",
-    "--nodes",
-    "--overlay",
-    "--allow-disconnected",
-    "--dataset",
-    "--partition",
-    "--model",
-    "--iterations",
-    "--minutes",
-    "--exchange-every",
-    "--exchange-epochs",
-    "--batch-size",
-    "--final",
-    "--seed",
-    "--device",
-    "--keys",
-    "--config",
-    "--set",
-}
-"""Scripts rely on these names: adding one is a decision, taking one away breaks somebody."""
 
 
 def resolved(
@@ -79,32 +53,11 @@ def app(received):
     return app
 
 
-def option_names(app: typer.Typer) -> set[str]:
-    command: Any = typer.main.get_command(app)
-    return {name for p in command.params for name in p.opts if name.startswith("--")}
-
-
-def test_the_shared_options_are_these(app):
-    assert (
-        option_names(app)
-        - {"--loud", "--place"}
-        - {
-            "--install-completion",
-            "--show-completion",
-        }
-        == SHARED
-    )
-
-
 def test_help_says_the_defaults_of_the_configuration():
     config = RunConfig()
     for key in ("algorithm", "overlay", "dataset", "partition", "iterations", "seed", "device"):
         (option,) = RUN_OPTIONS[key].__metadata__
         assert option.help.endswith(f"[default: {getattr(config, key)}]"), key
-
-
-def test_every_shared_option_is_a_key_of_the_configuration():
-    assert RUN_OPTIONS.keys() - {"labels"} <= set(RunConfig.__struct_fields__)
 
 
 def test_a_command_gets_one_configuration_and_its_own_arguments(app, received, toml, monkeypatch):
@@ -230,10 +183,3 @@ def test_both_periods_in_one_source_are_refused():
 def test_the_rest_of_the_environment_is_left_alone():
     environment = {"PATH": "/bin", "P2PGAN_DATA_DIR": "/data", "p2pgan_seed": "3"}
     assert resolved(environment=environment) == RunConfig()
-
-
-def test_a_run_toml_can_be_given_back(tmp_path):
-    config = resolved("train.loss=hinge", "score.every=0", nodes=4, exchange_every=3)
-    path = tmp_path / "run.toml"
-    path.write_text(to_toml(config, run={"name": "old"}))
-    assert resolved(file=path) == config

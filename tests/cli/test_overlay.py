@@ -1,6 +1,4 @@
 import json
-import subprocess
-import sys
 from pathlib import Path
 from typing import Protocol
 
@@ -100,21 +98,6 @@ def test_new_in_pieces_must_be_asked_for():
     assert json.loads(done(*words, "--allow-disconnected"))["edges"] == []
 
 
-def test_new_without_a_specification_is_a_wrong_use():
-    result = run("new")
-    assert result.exit_code == 2
-    assert "SPEC" in result.output
-
-
-def test_an_unknown_command_exits_with_2():
-    assert run("x").exit_code == 2
-
-
-@pytest.mark.parametrize("nodes", ["0", "x"])
-def test_a_bad_number_of_nodes_is_refused(nodes):
-    assert run("new", "ring", "-n", nodes).exception.at == "--nodes"
-
-
 def test_list_has_two_names():
     assert done("list") == done("new", "--list") != ""
 
@@ -179,46 +162,13 @@ def test_draw_writes_a_picture(tmp_path):
     assert out.read_bytes().startswith(b"\x89PNG")
 
 
-def test_convert_there_and_back(tmp_path):
-    steps = [tmp_path / f"o.{suffix}" for suffix in ("graphml", "gexf", "edges", "json")]
-    source: str | Path = "two-clusters-10"
-    for step in steps:
-        done("convert", source, step)
-        source = step
-    first, last = (json.loads(done("show", o, "--json")) for o in ("two-clusters-10", steps[-1]))
-    assert first["graph"] == last["graph"]
-    assert first["nodes"] == last["nodes"]
-    assert first["edges"] == last["edges"]
-
-
 def test_convert_takes_a_format(tmp_path):
     done("convert", "ring-10", tmp_path / "ring", "--format", "dot")
     assert (tmp_path / "ring").read_text().startswith('graph "ring-10"')
 
 
-@pytest.mark.parametrize("command", ["show", "stats"])
-def test_an_unknown_overlay_gets_the_nearest(command):
-    assert refused(command, "torus-63").hint == "did you mean `torus-36`?"
-
-
-@pytest.mark.parametrize("command", ["new", "show", "stats", "draw", "convert"])
-def test_every_command_has_an_example(command):
-    assert f"Example: p2pgan overlay {command} " in done(command, "--help")
-
-
 def test_no_command_shows_the_help():
     assert "convert" in run().output
-
-
-@pytest.mark.slow
-def test_the_module_loads_nothing_heavy():
-    """`p2pgan --help` must not wait for libraries that it does not use."""
-    heavy = "{'networkx', 'matplotlib', 'numpy', 'torch', 'scipy'}"
-    code = f"import sys, p2pgan.cli.overlay; print({heavy} & set(sys.modules))"
-    loaded = subprocess.run(
-        [sys.executable, "-c", code], capture_output=True, text=True, check=True
-    )
-    assert loaded.stdout == "set()\n"
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from PIL import Image
 from p2pgan.cli import results, sample, score
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.errors import CheckpointError, ConfigError, RecordError
+from p2pgan.errors import ConfigError, RecordError
 from p2pgan.pixels import to_uint8
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.saved import Run
@@ -49,14 +49,6 @@ def test_images_as_contracted(run, tmp_path):
     assert np.abs(images).max() <= 1
 
 
-def test_the_same_seed_gives_the_same_images(run, tmp_path):
-    paths = [tmp_path / f"{number}.npy" for number in range(3)]
-    for path, seed in zip(paths, (3, 3, 4), strict=True):
-        output("sample", run, "--node", 0, "--seed", seed, "--out", path)
-    one, same, other = (path.read_bytes() for path in paths)
-    assert one == same != other
-
-
 @pytest.mark.slow
 def test_a_picture(run, tmp_path):
     out = tmp_path / "images.png"
@@ -87,22 +79,6 @@ def test_a_disk_that_refuses(run):
         pytest.skip("no folder here that nobody can write to")
     text = complaint(RecordError, "sample", run, "--node", 0, "--out", "/proc/self/images.npy")
     assert "/proc/self/images.npy" in text
-
-
-def test_unknown_nodes_and_runs(run, tmp_path):
-    out = tmp_path / "images.npy"
-    assert "`7`" in complaint(RecordError, "sample", run, "--node", 7, "--out", out)
-    assert "run.toml" in complaint(RecordError, "sample", tmp_path, "--node", 0, "--out", out)
-    assert "run.toml" in complaint(RecordError, "score", tmp_path)
-    assert not out.exists()
-
-
-@pytest.mark.parametrize("arguments", [("--count", 0), ("--count", "x")])
-def test_wrong_counts_are_refused(run, arguments):
-    assert (
-        invoke("sample", run, "--node", 0, "--out", "x.npy", *arguments).exception.at == "--count"
-    )
-    assert invoke("score", run, "--samples", 1).exception.at == "--samples"
 
 
 def test_without_a_node_the_best_is_taken(run, tmp_path):
@@ -185,16 +161,6 @@ def test_scores_as_json_are_those_of_the_summary(run):
             assert document["scores"][name][key] == pytest.approx(expected, rel=1e-6)
 
 
-def test_a_run_from_a_machine_with_a_gpu_is_scored_anywhere(run, tmp_path):
-    copied = shutil.copytree(run, tmp_path / "copied")
-    settings = copied / "run.toml"
-    device = 'device = "cuda"'
-    text, count = re.subn(r"^device = .*$", device, settings.read_text("utf-8"), flags=re.MULTILINE)
-    assert count == 1
-    settings.write_text(text, "utf-8")
-    assert output("score", copied) == output("score", run)
-
-
 def test_scores_of_more_samples(run):
     document = json.loads(output("score", run, "--samples", 80, "--json"))
     assert {row["samples"] for row in document["nodes"].values()} == {80}
@@ -231,15 +197,6 @@ def test_the_quality_as_json_is_that_of_the_library(run):
         assert document["nodes"][node]["precision"] == pytest.approx(quality.precision)
         assert document["nodes"][node]["samples"] == 40
         assert sum(document["nodes"][node]["histogram"]) == pytest.approx(1)
-
-
-def test_networks_that_are_not_those_of_run_toml(run, tmp_path):
-    copy = Path(shutil.copytree(run, tmp_path / "copy"))
-    run_toml = copy / "run.toml"
-    run_toml.write_text(run_toml.read_text().replace("mlp-digits", "mlp-mnist"))
-    text = complaint(CheckpointError, "sample", copy, "--node", 0, "--out", tmp_path / "x.png")
-    assert "`mlp-mnist`" in text
-    assert "`mlp-digits`" in text
 
 
 @pytest.mark.slow

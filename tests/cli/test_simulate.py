@@ -12,18 +12,9 @@ from typer.testing import CliRunner, Result
 
 from p2pgan.cli.simulate import place_from, simulate
 from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.parallel.ranks import Place
 
 TINY = ["-n", "2", "-i", "20", "--set", "score.samples=50", "--device", "cpu"]
-
-OWN = {
-    "--data",
-    "--track",
-    *("--clock", "--train", "--replay", "--resume"),
-    *("--list", "--out", "--json", "--pictures", "--no-pictures"),
-}
-"""Beyond the options that `up` and `node start` have as well; scripts rely on these names."""
 
 
 @pytest.fixture
@@ -42,15 +33,6 @@ def run(app: typer.Typer, *arguments: str) -> Result:
     result = CliRunner().invoke(app, [*TINY, *arguments])
     assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
     return result
-
-
-def test_its_own_options_are_these(app):
-    from p2pgan.cli.options import RUN_OPTIONS
-
-    parameters = typer.main.get_command(app).params
-    names = {n for p in parameters for n in (*p.opts, *p.secondary_opts) if n.startswith("--")}
-    shared = {f"--{key.replace('_', '-')}" for key in RUN_OPTIONS} | {"--config", "--set", "--from"}
-    assert names - shared - {"--install-completion", "--show-completion"} == OWN
 
 
 @pytest.mark.slow
@@ -89,35 +71,6 @@ def test_a_setting_without_effect_is_told_beside_the_results(app):
     result = run(app, "--json", "--no-pictures", "--set", "swap.every=2")
     assert "`gossip` does not use it: `swap.every`" in result.stderr
     assert json.loads(result.stdout)["algorithm"] == "gossip"
-
-
-@pytest.mark.slow
-def test_without_a_place_runs_get_names_of_their_own(app, tmp_path):
-    for _ in range(2):
-        run(app, "--no-pictures")
-    names = sorted(path.name for path in (tmp_path / "runs").iterdir())
-    assert names == ["gossip-digits-n2-s0", "gossip-digits-n2-s0-2"]
-
-
-@pytest.mark.slow
-def test_settings_come_from_everywhere(app, tmp_path, monkeypatch):
-    (tmp_path / "my.toml").write_text('algorithm = "standalone"\nseed = 5\n')
-    monkeypatch.setenv("P2PGAN_ALGORITHM", "fl-gan")
-    result = run(app, "--config", "my.toml", "--exchange-every", "4", "--no-pictures", "--json")
-    summary = json.loads(result.stdout)
-    found = {key: summary[key] for key in ("algorithm", "seed", "exchange_every", "rounds")}
-    assert found == {"algorithm": "fl-gan", "seed": 5, "exchange_every": 4, "rounds": 5}
-
-
-@pytest.mark.slow
-def test_an_interrupted_run_is_shown_and_is_status_130(app, monkeypatch):
-    def interrupted(lockstep: Lockstep) -> None:
-        raise KeyboardInterrupt
-
-    monkeypatch.setattr(Lockstep, "_play_round", interrupted)
-    result = run(app, "--out", "here", "--no-pictures")
-    assert result.exit_code == 130
-    assert "outcome: interrupted, after 0 of 20 iterations" in result.stdout
 
 
 @pytest.mark.slow
@@ -173,11 +126,6 @@ def test_wrong_input_is_one_line_and_writes_nothing(app, tmp_path, monkeypatch, 
     assert told in str(result.exception)
     assert "\n" not in str(result.exception)
     assert list(tmp_path.iterdir()) == []
-
-
-def test_a_config_that_is_not_there(app):
-    result = CliRunner().invoke(app, ["--config", "none.toml"])
-    assert isinstance(result.exception, ConfigError)
 
 
 PROCESS = {

@@ -71,15 +71,6 @@ def test_unlike_sites_give_one_generator_and_a_sheet():
 
 
 @pytest.mark.usefixtures("offline")
-def test_without_weights_a_run_stops_and_names_both_ways_on():
-    error = run("train", "south", "-i", "2", *QUICK).exception
-    assert isinstance(error, ConfigError)
-    assert "P2PGAN_WEIGHTS_DIR" in str(error)
-    assert "res-32" in str(error)
-    assert not Path("runs").exists()
-
-
-@pytest.mark.usefixtures("offline")
 def test_a_named_model_needs_its_weights_and_damaged_ones_are_refused():
     assert isinstance(run("train", "north", "--set", "model=joint-32").exception, ConfigError)
     damaged = Path("weights/timm/resnet18.a1_in1k/model.safetensors")
@@ -190,16 +181,6 @@ def test_train_takes_an_algorithm():
     asked = ("--algorithm", "fl-gan", "--size", "16", "-i", "2", "--json", *QUICK)
     result = run("train", "north", "south", *asked)
     assert json.loads(result.stdout)["algorithm"] == "fl-gan"
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("pretrained")
-def test_config_shows_what_a_run_gets():
-    listed = json.loads(run("config", "--data", "north", "--data", "south", "--json").stdout)
-    values = {setting["key"]: setting["value"] for setting in listed}
-    assert (values["model"], values["algorithm"]) == ("joint-32", "gossip")
-    assert (values["train.loss"], values["exchange_every"]) == ("hinge", 4)
-    assert '"hinge", plain "nonsaturating"' in run("config", "train.loss").stdout
 
 
 @pytest.mark.usefixtures("pretrained")

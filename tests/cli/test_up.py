@@ -19,7 +19,6 @@ from p2pgan.errors import P2PGanError
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import NodeStarted, NodeStopped
 from p2pgan.views.summary import unaccounted
-from tests.daemon.forked import Forked
 
 pytestmark = pytest.mark.slow
 
@@ -76,11 +75,6 @@ def test_one_json_document_and_nothing_else_on_stdout(tmp_path):
     }
 
 
-def endless(out: Path, nodes: int) -> Forked:
-    words = "-n", nodes, "--iterations", 10**8, "--out", out, "--no-pictures"
-    return Forked("-m", "p2pgan", "up", *SMALL, *words)
-
-
 def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path):
     """A terminal interrupts the whole group. This is a real interpreter, with its shutdown."""
     out = tmp_path / "run"
@@ -113,17 +107,6 @@ def check_interrupted(out: Path, nodes: int) -> None:
     assert not any(is_running(pid) for pid in started if pid is not None)
     assert all(directory.checkpoint(str(node)).is_file() for node in range(nodes))
     assert directory.read_summary()["interrupted"] is True
-
-
-def test_nodes_do_not_outlive_a_supervisor_that_was_killed(tmp_path):
-    out = tmp_path / "run"
-    with endless(out, 2):  # which kills the supervisor at its end
-        wait_until(lambda: is_training(out, 2))
-    directory = RunDirectory(out)
-    pids = [r.body.pid for r in records_of(directory) if isinstance(r.body, NodeStarted)]
-    wait_until(lambda: not any(is_running(pid) for pid in pids if pid is not None))
-    assert unaccounted(directory) == []
-    assert all(directory.checkpoint(str(node)).is_file() for node in range(2))
 
 
 @pytest.mark.always

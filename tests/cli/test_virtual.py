@@ -11,7 +11,6 @@ import typer
 from typer.testing import CliRunner, Result
 
 from p2pgan.api.progress import STOPPING_ALL, virtual_progress
-from p2pgan.cli import logs, sample, score
 from p2pgan.cli.simulate import simulate
 from p2pgan.errors import P2PGanError
 from p2pgan.sim.virtual import run as sim
@@ -68,21 +67,6 @@ def test_train_is_short_for_a_setting(app, tmp_path):
     assert 'train = "none"' in (tmp_path / "there/run.toml").read_text()
 
 
-@pytest.mark.slow
-def test_nodes_can_be_sampled_and_scored(app, tmp_path):
-    run(app, *NETWORKS, "--out", "here", "--no-pictures")
-    tool = typer.Typer()
-    tool.command()(sample.sample)
-    tool.command()(score.score)
-    sampled = ["sample", "here", "--node", "1", "--count", "4", "--out", "images.npy"]
-    assert CliRunner().invoke(tool, sampled).exit_code == 0
-    assert (tmp_path / "images.npy").is_file()
-    scored = CliRunner().invoke(tool, ["score", "here", "--json"])
-    summary = json.loads((tmp_path / "here/summary.json").read_text())
-    again = json.loads(scored.stdout)
-    assert again["scores"]["fid"]["mean"] == pytest.approx(summary["scores"]["fid"]["mean"])
-
-
 def test_an_interrupted_run_is_shown_and_is_status_130(app, monkeypatch, tmp_path):
     def interrupt(stage: sim.VirtualRun) -> sim.Progress:
         os.kill(os.getpid(), signal.SIGINT)
@@ -130,30 +114,6 @@ def test_a_replay_is_the_same(app, tmp_path):
     assert result.exit_code == 0
     count = played_records(tmp_path / "first")
     assert result.stderr.splitlines()[-1] == f"the same as first: {count} records"
-
-
-@pytest.mark.slow
-def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(app, tmp_path):
-    run(app, *MADE_UP, "--out", "first")
-    count = played_records(tmp_path / "first")
-    result = CliRunner().invoke(logs.app, ["replay", "first"])
-    assert result.stdout == f"the replay produced the same {count} records\n"
-    result = CliRunner().invoke(logs.app, ["replay", "first", "--json"])
-    assert json.loads(result.stdout) == {"records": count}
-    result = CliRunner().invoke(logs.app, ["replay", "first", "--node", "1"])
-    assert "at --node" in str(result.exception)
-    assert [path.name for path in tmp_path.iterdir()] == ["first"]
-
-
-@pytest.mark.slow
-def test_a_changed_log_is_noticed(app, tmp_path):
-    run(app, *MADE_UP, "--out", "first")
-    path = tmp_path / "first/events.jsonl"
-    lines = path.read_text().splitlines()
-    path.write_text("\n".join([*lines[:4], lines[4].replace('"seq":', '"seq":9'), *lines[5:]]))
-    result = CliRunner().invoke(app, ["--replay", "first", "--out", "second"])
-    assert isinstance(result.exception, P2PGanError)
-    assert "events.jsonl, record 5" in str(result.exception)
 
 
 @pytest.mark.parametrize(

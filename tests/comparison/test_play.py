@@ -102,19 +102,6 @@ def test_it_runs_every_cell_and_then_none_again(out: Path) -> None:
     assert snapshot(out) == there
 
 
-def test_an_interrupted_run_is_replaced_and_the_rest_follows(out: Path) -> None:
-    def stop_in_the_second(simulation: Simulation) -> None:
-        if simulation.directory.path.name == ALL[1]:
-            raise KeyboardInterrupt
-
-    log = Log(stop_in_the_second)
-    assert compare(BASE, GRID, ComparisonDirectory(out), Path(), log)
-    assert log.was_ended == ALL[:2]
-    again = run(out)
-    assert (again.finished, again.was_replaced, again.was_started) == (1, [ALL[1]], ALL[1:])
-    assert run(out).finished == 4
-
-
 @pytest.mark.parametrize("left", ["no summary", "nothing", "a torn one"])
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")

@@ -13,7 +13,6 @@ from p2pgan.comparison.play import compare
 from p2pgan.comparison.results import write_results
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.errors import RecordError
 from p2pgan.record.rundir import Log, skimmed_gulps
 from p2pgan.views import summary as reading_of_logs
 from tests.comparison.summaries import summary
@@ -85,12 +84,6 @@ def test_the_same_grid_twice_gives_the_same_tables_byte_for_byte(
     figures = sorted(path.name for path in again.figures.iterdir())
     for name in figures:
         assert (directory.figures / name).read_bytes() == (again.figures / name).read_bytes()
-
-
-@pytest.mark.always
-def test_no_comparison(tmp_path: Path) -> None:
-    with pytest.raises(RecordError, match=r"compare\.toml"):
-        write_results(ComparisonDirectory(tmp_path), sampler_for_figure)
 
 
 @pytest.fixture

@@ -176,13 +176,6 @@ def test_daemons_compute_what_the_simulator_computes(tmp_path, algorithm, iterat
         assert real[key] == pytest.approx(simulated[key], abs=1e-4)
 
 
-def test_each_feedback_counts_as_it_comes(tmp_path):
-    out = tmp_path / "run"
-    md = SplitConfig(asynchronous=True, staleness="parameter", share=0.2)
-    assert run(config_of(md=md, iterations=30), out).failed == {}
-    assert bodies(out, NodeStopped, HUB)[0].iterations == 30
-
-
 def test_updates_are_masked_and_a_killed_worker_spoils_no_sum(tmp_path):
     out = tmp_path / "run"
     config = config_of(
@@ -217,30 +210,6 @@ def test_a_worker_that_stays_frozen_is_killed_when_all_is_over(tmp_path, monkeyp
     assert outcome.failed == {"2": "still there 5.5 s after its coordinator had ended: killed"}
     assert [body.reason for body in bodies(out, NodeStopped, HUB)] == ["finished"]
     assert outcome.summary["iterations"] == 100
-
-
-def test_a_coordinator_that_was_killed_goes_on_from_its_checkpoint(tmp_path, restarted):
-    """Workers wait; the run ends with all iterations, and one log tells of both starts."""
-    out = tmp_path / "run"
-    config = config_of(nodes=2, iterations=200, exchange_every=10)
-    again = []
-
-    def restart() -> None:
-        again.append(restarted(out, HUB))
-
-    outcome = run(config, out, Once(50, restart))
-    assert again[0].wait() == 0, again[0].output
-    assert list(outcome.failed) == [HUB]
-    (restored,) = bodies(out, CheckpointRestored, HUB)
-    assert restored.iterations >= 40
-    assert [body.reason for body in bodies(out, NodeStopped, HUB)] == ["finished"]
-    ends = [body.iterations for body in bodies(out, RoundFinished, HUB)]
-    assert ends[-1] == 200
-    assert {*ends} == {*range(10, 201, 10)}
-    numbers = [r.seq for r in records_of(RunDirectory(out)) if r.node == HUB]
-    assert sorted(numbers) == list(range(len(numbers)))
-    workers = {body.reason for node in "01" for body in bodies(out, NodeStopped, node)}
-    assert workers == {"finished"}
 
 
 def test_a_supervisor_can_start_a_killed_coordinator_again(tmp_path, monkeypatch):

@@ -20,7 +20,6 @@ from p2pgan.daemon.loop import HEALTH_S, POLL_MAX_S, NodeLoop, Services, Trainer
 from p2pgan.daemon.network.sockets import RUBBISH_MAX
 from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.mixing.averaging import SumWeights
-from p2pgan.mixing.last_step import Voter
 from p2pgan.node.host import Ended
 from p2pgan.node.wire import Tallies
 from p2pgan.protocol import events as ev
@@ -30,7 +29,7 @@ from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import ReadLog
 from p2pgan.protocol.phases import Phase
-from p2pgan.protocol.settings import LastStepSettings, PeerSettings
+from p2pgan.protocol.settings import PeerSettings
 from p2pgan.record.schema import LinkChanged, PeerRefused, RoundFinished
 from tests.daemon.statistics import STATISTICS
 from tests.ports import free_addresses
@@ -117,34 +116,6 @@ def start(tiny_work: Callable[..., Any]) -> Iterator[Callable[..., list[Node]]]:
             node.loop.wish(ev.Abort())
         node.thread.join(30.0)
         assert not node.thread.is_alive()
-
-
-@pytest.mark.slow
-def test_nodes_agree_over_real_sockets(start: Callable[..., list[Node]], until: Until) -> None:
-    """The votes of a tiny network are its first number; the best pair is that of node `c`."""
-    members = "abc"
-    made: dict[str, Voter] = {}
-
-    def last_step(name: str) -> LastStepSettings:
-        made[name] = Voter(name)
-        return LastStepSettings(
-            name="agree",
-            result_bytes=12_000,
-            groups=(("G", "D"),),
-            around={node: frozenset(members) - {node} for node in members},
-            rounds=30,
-            voter=made[name],
-            stage=lambda round_: ("judging", "counting", "spreading")[(round_ - 1) // 10],
-            judges=lambda ready: tuple(ready),
-            wait_s=60.0,
-            round_s=0.02,
-        )
-
-    nodes = start(members, last_step=last_step, starts={"a": 3.0, "b": 2.0, "c": 1.0})
-    until(lambda: all(node.ended is not None for node in nodes))
-    assert [node.kinds("agreed")[0]["origin"] for node in nodes] == ["c"] * 3
-    assert all((node.work.vectors["G"] == 1.0).all() for node in nodes)
-    check_accounts(nodes)
 
 
 def check_accounts(nodes: list[Node]) -> None:

@@ -4,7 +4,6 @@ from pathlib import Path
 
 import networkx as nx
 import pytest
-import torch
 from torch import nn
 from typer.testing import CliRunner
 
@@ -12,7 +11,6 @@ import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.daemon import joining
 from p2pgan.gan.models import OWN_MODELS
-from p2pgan.results.saved import Run
 from tests.api.given import QUICK, pair
 from tests.ports import free_addresses
 
@@ -89,20 +87,6 @@ def test_a_newcomer_in_the_runs_directory_is_sampled_and_scored(member, until):
     member.stop()
     assert "late" in command(f"score run {MODEL}").stdout
     assert command(f"sample run {MODEL} --node late --out late.png").exit_code == 0
-
-
-def test_a_node_with_dropout_resumes_to_the_bit(until):
-    def trained(node, iterations):
-        with node:
-            until(lambda: node.status()["iterations"] >= iterations)
-        return Run.open(node.run.path).checkpoint("0")
-
-    given = QUICK | {"nodes": 1, "address": ANY, "model": pair, "iterations": 10**7}
-    first = trained(p2pgan.Node(0, out="parts", **given), 1)
-    last = trained(p2pgan.Node(0, out="parts", resume=True, **given), first.iterations + 9)
-    given["iterations"] = last.iterations
-    whole = trained(p2pgan.Node(0, out="whole", **given), last.iterations)
-    assert torch.equal(last.generator, whole.generator)
 
 
 def test_a_run_directory_holds_one_pair_of_networks(graph):

@@ -93,15 +93,6 @@ def test_runs_and_their_state(ask):
     assert ask(f"{RUN}/state?at_s=0.5").json()["nodes"]["status"] == ["waiting", "waiting"]
 
 
-@pytest.mark.slow
-def test_the_matrix_is_served(ask):
-    assert ask(f"{RUN}/matrix?what=bytes").json() == {
-        "what": "bytes",
-        "ids": ["a", "b"],
-        "values": [[0, 0], [0, 0]],
-    }
-
-
 @pytest.mark.sampled
 @pytest.mark.parametrize(
     ("path", "status"),

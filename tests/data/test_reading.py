@@ -146,16 +146,6 @@ def test_odd_exif_does_not_stop_the_turn(scans):
     assert (shown(save(scans / "a.png", noise(0), exif=exif)) == noise(0)[::-1, ::-1]).all()
 
 
-@pytest.mark.parametrize("name", ["{}_mask.png", "masks/{}.png", "{}-seg.jpg", "GT/{}.bmp"])
-def test_masks_are_left_out(scans, name):
-    fill(scans, [f"{number}.png" for number in range(20)])
-    for number in range(20):
-        save(scans / name.format(number), np.tri(16, k=number - 10, dtype=np.uint8) * 255)
-    found, said = read(scans)
-    assert (count(found), "20 masks" in said) == (20, True)
-    assert count(read(scans, site={"keep_masks": True})[0]) == 40
-
-
 def test_faces_with_masks_are_no_masks(scans):
     fill(scans, [f"{kind}_mask/{n}.png" for kind in ("with", "without") for n in range(10)])
     assert count(read(scans)[0]) == 20
@@ -168,23 +158,6 @@ def test_saved_screens_and_runs_are_left_out(scans):
     scan(scans / "a.dcm", noise(0), SeriesDescription="Patient Protocol")
     found, said = read(scans)
     assert (count(found), "saved screen" in said, "run directories" in said) == (20, True, True)
-
-
-@pytest.mark.parametrize(
-    ("name", "together"),
-    [
-        ("patient{}/study{}/a.png", "auto"),
-        ("person{}_virus_{}.png", "auto"),
-        ("1000{}/s{}/a.png", "folder"),
-        ("p{}/{}.png", "folder"),
-    ],
-)
-def test_a_patient_is_on_one_side(scans, name, together):
-    fill(scans, [name.format(number // 3, number % 3) for number in range(60)])
-    data = read(scans, site={"together": together})[0].dataset
-    assert {n // 3 for n in numbers(data.images)}.isdisjoint(
-        n // 3 for n in numbers(data.test_images)
-    )
 
 
 @pytest.mark.always

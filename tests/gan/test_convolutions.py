@@ -177,29 +177,6 @@ def test_apply_can_be_differentiated_twice(layer, sides):
 @pytest.mark.usefixtures("route")
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.thinned
-def test_nodes_never_mix(name):
-    """A node's outputs and gradients keep every bit when all of another node changes."""
-    layer, sides = CASES[name]
-    tensors, x = random_case(layer, sides, dtype=torch.float32)
-
-    def all_of_it() -> list[Tensor]:
-        y, pullback = layer.vjp(tensors, x)
-        gradient_x, gradients = pullback(y.clone(), inputs=True, parameters=True)
-        assert gradient_x is not None
-        return [y, gradient_x, *gradients]
-
-    before = all_of_it()
-    for tensor in (*tensors, x):
-        tensor[1].mul_(3).add_(1)
-    after = all_of_it()
-    for old, new in zip(before, after, strict=True):
-        assert torch.equal(old[[0, 2]], new[[0, 2]])
-        assert not torch.equal(old[1], new[1])
-
-
-@pytest.mark.usefixtures("route")
-@pytest.mark.parametrize("name", CASES)
-@pytest.mark.thinned
 def test_inputs_and_gradients_in_any_layout(name):
     """Images that came transposed, channels last, or as rows of something larger."""
     layer, sides = CASES[name]

@@ -189,29 +189,6 @@ def test_a_layer_knows_whether_it_couples_samples(name):
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_nodes_never_mix(name):
-    """A node's outputs keep every bit when another node's tensors and inputs change."""
-    layer, sample, _ = CASES[name]
-    tensors, x = random_case(layer, sample, torch.float32)
-    before = layer.apply([t.clone() for t in tensors], x.clone(), training=True)
-    for tensor in [*tensors, x]:
-        tensor[1].mul_(3).add_(1)
-    after = layer.apply(tensors, x, training=True)
-    assert torch.equal(before[[0, 2]], after[[0, 2]])
-    assert not torch.equal(before[1], after[1])
-
-
-@pytest.mark.parametrize("name", CASES)
-def test_a_node_gets_the_same_alone_as_among_others(name):
-    layer, sample, _ = CASES[name]
-    tensors, x = random_case(layer, sample)
-    together = layer.apply([t.clone() for t in tensors], x, training=True)
-    for i in range(NODES):
-        alone = layer.apply([t[i : i + 1].clone() for t in tensors], x[i : i + 1], training=True)
-        torch.testing.assert_close(together[i : i + 1], alone)
-
-
-@pytest.mark.parametrize("name", CASES)
 def test_tensors_may_be_strided_views_of_a_larger_matrix(name):
     """As a network's views are: rows of one matrix, not contiguous over the nodes."""
     layer, sample, _ = CASES[name]

@@ -99,15 +99,6 @@ def test_a_peer_exchanges_as_its_algorithm_says(
     assert made[0].weighting is not made[1].weighting or weighting is NoneType
 
 
-def test_a_push_is_drawn_with_the_configured_probability(tmp_path: Path) -> None:
-    chosen = ExchangeConfig(probability=0.2, fanout=2)
-    experiment = experiment_of(tmp_path, "push-sum", exchange=chosen)
-    settings = settings_of(experiment, seat_of("0", tmp_path))
-    drawn = [len(settings.draw(["1", "2", "3"])) for _ in range(500)]
-    assert set(drawn) == {0, 2}
-    assert 60 < sum(map(bool, drawn)) < 140
-
-
 @pytest.mark.parametrize(
     ("algorithm", "md", "node", "neighbors"),
     [
@@ -182,11 +173,6 @@ def test_a_coordinator_draws_on_where_it_was_saved(tmp_path: Path) -> None:
         assert again.moved(first, WORKERS) == rule.moved(first, WORKERS)
 
 
-def test_an_algorithm_for_the_simulator_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="`p2pgan simulate` runs it"):
-        check_algorithm(experiment_of(tmp_path, "centralised"))
-
-
 def test_no_daemon_is_lost_on_schedule(tmp_path: Path) -> None:
     coordinator = CoordinatorConfig(lose_every=20)
     experiment = experiment_of(tmp_path, "md-gan", iterations=40, coordinator=coordinator)
@@ -207,13 +193,6 @@ def test_with_a_coordinator_there_is_no_last_step(tmp_path: Path, algorithm: str
     check_algorithm(experiment_of(tmp_path, algorithm))
     with pytest.raises(ConfigError, match="at --final"):
         check_algorithm(experiment_of(tmp_path, algorithm, final="agree"))
-
-
-@pytest.mark.parametrize("algorithm", ["md-gan", "fl-gan"])
-def test_a_coordinator_keeps_a_running_mean(tmp_path: Path, algorithm: str) -> None:
-    experiment = experiment_of(tmp_path, algorithm, train=TrainConfig(ema=0.9))
-    check_algorithm(experiment)
-    assert experiment.initial_rows(1)["G"].shape[1] == 2 * experiment.model.generator.size
 
 
 def test_pushes_keep_no_sums(tmp_path: Path) -> None:

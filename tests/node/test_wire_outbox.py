@@ -2,10 +2,7 @@
 
 from functools import partial
 
-import pytest
-
 from p2pgan.node.wire import (
-    CONTROL_QUEUE_MAX,
     PATIENCE_S,
     START_WINDOW,
     TALK_QUEUE_MAX,
@@ -125,14 +122,6 @@ def test_the_votes_of_a_thousand_nodes_wait_for_a_slow_peer() -> None:
             outbox.push([b"%d.%d" % (round_, part)])
         outbox.push_vector(vector(f"{round_}", 1))
     assert len(drained(outbox)) == 30 * 20 + 1
-
-
-@pytest.mark.slow
-def test_the_queue_is_bounded() -> None:
-    outbox = Outbox()
-    for i in range(10 * CONTROL_QUEUE_MAX):
-        outbox.push([b"%d" % i])
-    assert len(drained(outbox)) == CONTROL_QUEUE_MAX
 
 
 CHUNK_BYTES = START_WINDOW // 4

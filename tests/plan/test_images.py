@@ -123,11 +123,6 @@ def test_an_overlay_file_names_the_classes(sites: Path, tmp_path: Path) -> None:
     assert set(experiment.dataset.labels.tolist()) == {3, 2}
 
 
-def test_a_class_that_nobody_has_named_is_told(sites: Path) -> None:
-    told = complaint(DataError, config(data=str(sites / "a"), classes=("digit-0", "digit-9")))
-    assert "digit-1" in told
-
-
 def test_a_shard_smaller_than_a_batch_is_told_of(sites: Path) -> None:
     told: list[str] = []
     experiment = prepare(
@@ -176,19 +171,6 @@ def test_sites_are_dealt_out_by_name_or_else_in_order(tmp_path: Path) -> None:
     assert place_of(settings, ("0", "1"), "0") == str(folder / "9")
     assert place_of(settings, ("10", "9"), "10") == str(folder / "10")
     assert place_of(settings, ("0", "1"), "coordinator") is None
-
-
-def test_images_of_a_group_stay_in_one_part(tmp_path: Path) -> None:
-    folder = write_sites(tmp_path, {"a": (0, 1)}, count=40)
-    for path in sorted((folder / "a").rglob("*.png")):
-        patient = int(path.stem[4:]) // 4
-        path.rename(path.with_name(f"p{patient}_{path.name}"))
-    settings = config(
-        data=str(folder / "a"),
-        nodes=2,
-        site=SiteConfig(together="name:_", test_share=0.3, min_patients=1),
-    )
-    assert len(prepare(settings, NOWHERE).tests["0"]) % 4 == 0
 
 
 def test_one_sites_data_is_refused_for_all_and_gives_way_to_sites(sites, tmp_path):

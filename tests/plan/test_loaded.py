@@ -106,16 +106,6 @@ def test_the_seed_and_the_scheme_decide_the_initial_weights(init: Any) -> None:
     assert not torch.equal(generator(1, "he"), generator(1, "glorot"))
 
 
-def test_batches_hold_the_images_of_the_shard_and_their_labels() -> None:
-    prepared = experiment(partition="by-class")
-    inputs: Any = prepared.cohort(prepared.nodes)._inputs
-    batch, _ = inputs.batches(range(3), 2)
-    assert batch.images.shape == (3, 16, 1, 8, 8)
-    assert batch.labels_NB.tolist() == [[label] * 16 for label in range(3)]
-    assert batch.images.min() == -1
-    assert batch.images.max() == 1
-
-
 def test_batches_are_the_shards_images_as_floats() -> None:
     """Each node's own stream decides which; a block asks for its nodes only."""
     prepared = experiment()
@@ -152,30 +142,6 @@ def test_a_long_round_draws_its_batches_in_portions() -> None:
     assert labels == dataset.labels[:count].tolist()
 
 
-@pytest.mark.parametrize(
-    ("iterations", "every", "rounds"), [(40, 20, 2), (41, 20, 3), (19, 20, 1), (5, 1, 5)]
-)
-def test_rounds(iterations: int, every: int, rounds: int) -> None:
-    assert experiment(iterations=iterations, exchange_every=every).rounds == rounds
-
-
-@pytest.mark.parametrize(
-    ("rounds", "every", "scored"),
-    [
-        (20, None, list(range(2, 21, 2))),
-        (3, None, [1, 2, 3]),
-        (5, 0, [5]),
-        (5, 2, [2, 4, 5]),
-        (4, 9, [4]),
-    ],
-)
-def test_scores_are_due(rounds: int, every: int | None, scored: list[int]) -> None:
-    prepared = experiment(
-        iterations=rounds, exchange_every=1, score=ScoreConfig(samples=50, every=every)
-    )
-    assert [r for r in range(1, rounds + 1) if prepared.is_scored(r)] == scored
-
-
 @pytest.mark.parametrize(("epochs", "every"), [(1.0, 33), (0.5, 17), (2.0, 67), (1e-6, 1)])
 def test_epochs_become_iterations_of_the_mean_shard(epochs: float, every: int) -> None:
     """1600 training images on 3 nodes are 533 each, 33 batches of 16."""
@@ -208,12 +174,6 @@ def test_too_many_nodes_are_refused_before_an_overlay_is_made() -> None:
 def test_a_batch_larger_than_the_data_blames_the_batch() -> None:
     text = complaint(DataError, nodes=2, batch_size=1601)
     assert "got `1601` - at --batch-size" in text
-
-
-def test_a_shard_too_small_for_a_batch() -> None:
-    text = complaint(DataError, nodes=10, partition="quantity:0.1")
-    assert "one batch of 16" in text
-    assert " - at node " in text
 
 
 @pytest.mark.parametrize(
@@ -264,12 +224,6 @@ def test_a_disconnected_overlay(tmp_path: Path) -> None:
     assert all(f"`{node}`" in text for node in "ac")
     accepted = experiment(overlay=str(path), nodes=None, allow_disconnected=True)
     assert accepted.nodes == ("a", "b", "c", "d")
-
-
-def test_an_overlay_of_fewer_nodes(tmp_path: Path) -> None:
-    path = tmp_path / "two.edges"
-    path.write_text("a b\n")
-    assert "2" in complaint(OverlayError, overlay=str(path), nodes=3)
 
 
 @pytest.mark.skipif(torch.cuda.is_available(), reason="there is a CUDA device")

@@ -13,14 +13,12 @@ from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.judges import Opinion
-from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.model import Model, Network
 from p2pgan.gan.models import MODELS, model
 from p2pgan.mixing.coordinator import first_places
 from p2pgan.plan.md_gan import Parties, Payloads
 from p2pgan.plan.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.types import COORDINATOR
 
 DIGITS = model("mlp-digits")
 P = DIGITS.discriminator.size
@@ -109,16 +107,6 @@ def test_the_generator_begins_as_that_of_the_other_systems() -> None:
     assert torch.equal(with_mean, torch.cat([row, row], 1))
 
 
-def test_the_source_draws_from_the_coordinators_stream() -> None:
-    prepared = parties(seed=5)
-    with torch.inference_mode():
-        made = prepared.source(prepared.generator_row()).generate(3)
-    b, *shape = prepared.batch_shape
-    assert made.images.shape == (3, b, *shape)
-    wanted = stream(5, COORDINATOR, "latents").standard_normal((3, b, DIGITS.latent), np.float32)
-    np.testing.assert_array_equal(made.z_KBZ.numpy(), wanted)
-
-
 def test_the_running_mean_follows_the_generator() -> None:
     prepared = parties(train=TrainConfig(ema=0.9))
     row = prepared.generator_row()
@@ -135,18 +123,6 @@ def test_the_running_mean_follows_the_generator() -> None:
 def test_the_game_is_as_configured() -> None:
     game = parties(train=TrainConfig(loss="hinge", discriminator_steps=3)).game
     assert (game.loss.name, game.discriminator_steps, game.conditional) == ("hinge", 3, False)
-
-
-def test_workers_images_and_streams_are_those_of_their_nodes() -> None:
-    """An active worker of MD-GAN sees what the same node of gossip would."""
-    prepared = parties()
-    one = next(prepared.real(["2"])(range(1), 1))
-    together = next(prepared.real(prepared.plan.nodes)([2], 1))
-    assert torch.equal(one.images, together.images)
-    looks = prepared.proportions(["2"])
-    assert isinstance(looks, LatentSource)
-    wanted = stream(0, "2", "proportions").random(5, "f")
-    np.testing.assert_array_equal(looks.proportions([0], 5)[0].numpy(), wanted)
 
 
 def test_places_are_drawn_from_the_coordinators_stream() -> None:

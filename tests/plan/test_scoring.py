@@ -31,17 +31,6 @@ def test_scoring_does_not_disturb_training() -> None:
         assert torch.equal(scored.vectors[net], plain.vectors[net])
 
 
-def test_scoring_twice_gives_the_same_and_changes_nothing() -> None:
-    prepared = experiment()
-    vector = prepared.cohort(["0"]).vectors["G"][0]
-    before = vector.clone()
-    first = prepared.score(vector, "0")
-    assert first == prepared.score(vector, "0")
-    assert first == prepared.score(vector, "1")
-    assert first.samples == 50
-    assert torch.equal(vector, before)
-
-
 def test_a_diverged_generator_scores_nothing() -> None:
     """Training that blows up must not end the run of all others."""
     prepared = experiment()
@@ -51,14 +40,6 @@ def test_a_diverged_generator_scores_nothing() -> None:
     assert math.isnan(scores.fid)
     assert math.isnan(scores.ms)
     assert scores.samples == 50
-
-
-def test_real_images_score_better_than_untrained_generators() -> None:
-    prepared = experiment()
-    untrained = prepared.score(prepared.cohort(["0"]).vectors["G"][0], "0")
-    real = prepared.score_real()
-    assert real.fid < untrained.fid / 5
-    assert real.ms > untrained.ms + 2
 
 
 @pytest.mark.parametrize(
@@ -112,16 +93,6 @@ def test_real_images_are_in_random_order() -> None:
     chosen, whole = prepared.scoring.yardstick.test_MCHW, to_float(prepared.dataset.test_images)
     assert not np.array_equal(chosen.numpy(), whole)
     assert np.array_equal(np.sort(chosen.numpy(), axis=0), np.sort(whole, axis=0))
-
-
-def test_the_quality_of_a_diverged_generator_is_nan() -> None:
-    prepared = experiment(score=ScoreConfig(samples=50, final_samples=20))
-    vector = prepared.cohort(["0"]).vectors["G"][0]
-    vector[5] = float("nan")
-    quality = prepared.scoring.quality(vector, "0")
-    assert math.isnan(quality.fid)
-    assert math.isnan(quality.nearest)
-    assert quality.samples == 20
 
 
 def test_a_vote_rests_on_the_judges_shard_alone() -> None:

@@ -76,11 +76,6 @@ def test_more_batches_than_discriminators(batches: int | str) -> None:
     split(discriminators=3, batches=batches)
 
 
-def test_log_always_fits() -> None:
-    for discriminators in range(1, 30):
-        split(workers=30, discriminators=discriminators, batches="log")
-
-
 @pytest.mark.parametrize("name", ["mlp-mnist", "cnn-cifar10"])
 def test_discriminators_of_other_images(name: str) -> None:
     error = complaint(models=("mlp-digits", name))

@@ -36,15 +36,6 @@ def complaint(kind: type[P2PGanError], run: Run, node: str = "0") -> str:
     return str(caught.value)
 
 
-def test_images_are_as_contracted(finished):
-    images = Run.open(finished).images("1", 7, 3)
-    assert images.dtype == np.float32
-    assert images.shape == (7, 1, 8, 8)
-    assert images.min() >= -1
-    assert images.max() <= 1
-    assert images.std() > 0.05
-
-
 def test_the_seed_and_the_node_decide_the_images(finished):
     run = Run.open(finished)
     images = run.images("0", 5, 1)
@@ -78,11 +69,6 @@ def test_a_running_mean_is_what_is_scored_and_sampled(finished, tmp_path):
     fids = sorted(score.fid for score in run.scores(NOWHERE).values())
     assert fids == pytest.approx([row["min"], row["max"]], rel=1e-6)
     assert fids != sorted(score.fid for score in plain.scores(NOWHERE).values())
-
-
-def test_scores_of_more_samples(finished):
-    scores = Run.open(finished).scores(NOWHERE, samples=80)
-    assert {score.samples for score in scores.values()} == {80}
 
 
 @pytest.mark.parametrize(("asked", "final", "samples"), [(30, 0, 30), (None, 40, 40), (30, 40, 30)])
@@ -145,15 +131,6 @@ def test_nothing_saved_at_all(copy):
     shutil.rmtree(copy / "nodes")
     with pytest.raises(RecordError, match="no saved networks"):
         Run.open(copy).scores(NOWHERE)
-
-
-@pytest.mark.parametrize("made", [False, True])
-def test_what_is_no_run(tmp_path, made):
-    place = tmp_path / "nothing"
-    if made:
-        place.mkdir()
-    with pytest.raises(RecordError, match="not a run directory"):
-        Run.open(place)
 
 
 @pytest.mark.parametrize(

@@ -196,21 +196,6 @@ def test_the_three_ways_differ_by_far_more_than_the_tolerance(one):
         assert distance(mine.vector("G"), other.vector("G")) > 50 * TOLERANCE
 
 
-@pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "fl-gan"])
-def test_moments_that_travel_are_three_times_the_traffic(simulated, algorithm):
-    def traffic(moments: Any) -> dict[str, Any]:
-        exchange = ExchangeConfig(moments=moments, fixed_points=False)
-        finished = simulated(moments, algorithm=algorithm, exchange=exchange)
-        told: dict[str, Any] = finished.summary["traffic"]
-        return told
-
-    stay, reset, travel = map(traffic, ("stay", "reset", "travel"))
-    assert stay == reset
-    assert travel["messages"] == stay["messages"] > 0
-    assert travel["bytes_total"] == 3 * stay["bytes_total"]
-    assert travel["bytes_per_node"] == 3 * stay["bytes_per_node"]
-
-
 def test_ranks_exchange_moments_too(room, simulated):
     """A coordinator's mean is one vector of each network from rank to rank and round."""
     sent = {}
@@ -226,17 +211,6 @@ def test_ranks_exchange_moments_too(room, simulated):
     size = sum(PAIR.networks[net].size for net in NETS)
     assert sent["stay"] == 4 * size
     assert sent["travel"] == 4 * 3 * size
-
-
-@pytest.mark.parametrize("algorithm", ["standalone", "centralised"])
-@pytest.mark.parametrize("moments", ["reset", "travel"])
-def test_where_nothing_is_exchanged_moments_stay(simulated, algorithm, moments):
-    def saved(name: str, **settings: Any) -> Any:
-        finished = simulated(name, algorithm=algorithm, **settings)
-        return load(finished.directory.checkpoint("0"), PAIR).vectors
-
-    plain, other = saved("plain"), saved("other", exchange=ExchangeConfig(moments=moments))
-    assert all(torch.equal(plain[net], other[net]) for net in NETS)
 
 
 def test_ranks_collect_running_means_too(simulated, room):

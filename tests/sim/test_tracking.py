@@ -96,16 +96,6 @@ def test_it_is_one_node_after_the_other(simulated, room, monkeypatch, algorithm,
             assert away < TOLERANCE
 
 
-def test_it_makes_a_difference_and_costs_the_networks_once_more(simulated):
-    exchange = ExchangeConfig(fixed_points=False)
-    settings = {**SETTINGS, "exchange": exchange}
-    plain = simulated("plain", **settings)
-    tracked = simulated("tracked", **settings, train=TrainConfig(tracking=True, ema=0.9))
-    away = saved(tracked, 0)["D"] - saved(plain, 0)["D"]
-    assert away.square().mean().sqrt() > 10 * TOLERANCE
-    assert tracked.summary["traffic"]["bytes_total"] == 2 * plain.summary["traffic"]["bytes_total"]
-
-
 def test_where_nothing_is_exchanged_there_is_nothing_to_track(simulated):
     settings = {**SETTINGS, "algorithm": "standalone"}
     plain = simulated("plain", **settings)

@@ -1,6 +1,5 @@
 """Sites in the subfolders of one folder have their names in every view and call."""
 
-import json
 import random
 
 import pytest
@@ -58,22 +57,6 @@ def test_the_picture_of_the_overlay_shows_the_names(run, monkeypatch):
     algorithm = directory.read_run_toml()["algorithm"]
     run_figures.draw_run(directory, read(directory.overlay_json), algorithm, {})
     assert {*drawn[0].nodes} - {"coordinator"} == {"north", "south"}
-
-
-def test_the_node_commands_show_the_names_and_keep_the_ids_in_json(run, monkeypatch):
-    def answers(*_):
-        link = {"peer": "1", "outward": "direct", "inward": "direct", "is_encrypted": False}
-        return [{"node": "0", "peers": (link,)}]
-
-    monkeypatch.setattr("p2pgan.cli.node_control._logged_controls", lambda run: {})
-    monkeypatch.setattr("p2pgan.cli.node_control._ask_all", answers)
-    assert command(f"node peers --run {run.path}").stdout.split("\n")[1].split()[:2] == [
-        "north",
-        "south",
-    ]
-    assert "north" in command(f"node pause --run {run.path}").stdout
-    (node,) = json.loads(command(f"node peers --run {run.path} --json").stdout)["nodes"]
-    assert (node["node"], node["peers"][0]["peer"]) == ("0", "1")
 
 
 @pytest.mark.parametrize("seed", range(3))

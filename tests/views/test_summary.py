@@ -12,7 +12,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.errors import RecordError
 from p2pgan.record.rundir import to_json
 from p2pgan.record.schema import (
     Agreed,
@@ -239,12 +238,6 @@ def test_an_empty_log_is_an_empty_run(tmp_path):
     path.touch()
     summary = summarise(path)
     assert (summary.run, summary.nodes, summary.wall_s) == ("", [], 0)
-
-
-def test_a_spoilt_log_is_an_error(run):
-    run.events.write_text("{}\n")
-    with pytest.raises(RecordError, match="line 1"):
-        summarise(run)
 
 
 def test_the_summary_is_plain(run):

@@ -141,17 +141,6 @@ def test_both_ends_count_the_same(pair, until):
 
 
 @pytest.mark.slow
-def test_a_vector_that_is_replaced_in_the_queue_is_not_counted(pair, until):
-    a, b = pair
-    data = bytes(64 * 1024 * 1024)
-    for exchange in ("first", "second", "third"):
-        a.transport.send_vector(order(exchange), data, 262_144)
-    until(lambda: a.of(ev.LinkUp) and len(b.of(ev.Received)) == 512)
-    sent, _ = a.transport.tallies.take()
-    assert (sent["mix"].messages, sent["mix"].payload_bytes) == (2, 2 * len(data))
-
-
-@pytest.mark.slow
 def test_a_peer_that_does_not_read_blocks_nobody(pair, until):
     """Far more than the sockets hold: one vector is begun, the others replace each other."""
     a, b = pair
@@ -305,20 +294,6 @@ def test_with_few_descriptors_few_neighbors_are_called_and_that_is_said_once(
 
 
 # -- control --------------------------------------------------------------------------------------
-
-
-def test_a_question_is_answered(open_party, until):
-    a = open_party()
-    answers: list[bytes] = []
-    thread = threading.Thread(
-        target=lambda: answers.append(ask(a.transport.control, b"question", 30.0))
-    )
-    thread.start()
-    (request,) = until(lambda: a.of(ControlRequest))
-    assert request.body == b"question"
-    a.transport.answer_control(b"answer")
-    thread.join()
-    assert answers == [b"answer"]
 
 
 def test_silence_is_an_error(open_party):

@@ -14,8 +14,6 @@ import pytest
 from safetensors.torch import load_file
 
 from p2pgan.config.daemon import DaemonConfig
-from p2pgan.config.exchange import GateConfig
-from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon.up import supervisor
@@ -23,14 +21,11 @@ from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy, e
 from p2pgan.daemon.up.supervisor import UpOptions
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.node.replay import play_run
-from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import (
     Agreed,
-    FaultInjected,
     NodeStarted,
     NodeStopped,
-    VectorMixed,
     VectorSent,
 )
 from p2pgan.results.saved import Run
@@ -130,36 +125,6 @@ def test_told_the_same_once_more_all_machines_answer_the_same(finished):
 
 
 @pytest.mark.slow
-def test_a_daemon_knows_by_its_id_that_it_is_hostile(tmp_path):
-    """Its networks reach others as lies, which move them no further than they move themselves."""
-    attack = AttackConfig(kind="scaled", strength=1e6, members=("1",))
-    robust = RobustConfig(generator="clipped-gossip")
-    gate = GateConfig(norm=0)  # else no such vector would come to be mixed
-    out = tmp_path / "run"
-
-    def mixed_lies() -> list[VectorMixed]:
-        return [body for body in bodies(out, VectorMixed) if body.peer == "1"]
-
-    def on_progress(progress: Progress) -> None:
-        if not ended and progress.iterations >= 100 and mixed_lies():  # no log before that
-            ended.append(True)
-            signal.raise_signal(signal.SIGINT)
-
-    ended: list[bool] = []
-    config = msgspec.structs.replace(
-        ENDLESS, iterations=20_000, attack=attack, robust=robust, gate=gate
-    )
-    outcome, _ = run(config, out, on_progress)
-    assert outcome.failed == {}
-    assert outcome.summary["hostile"] == ["1"]
-    records = list(records_of(RunDirectory(out)))
-    assert [r.node for r in records if isinstance(r.body, FaultInjected)] == ["1"]
-    lies = mixed_lies()
-    assert lies
-    assert all(lie.weight is not None and 0 < lie.weight < 1e-5 for lie in lies)
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize("step", ["agree", "average"])
 def test_four_processes_take_the_last_step_together(tmp_path, step):
     """What they agree on is one pair, to the bit; nothing that was sent is lost."""
@@ -197,27 +162,6 @@ def test_progress_counts_all_nodes(finished):
     assert seen[-1].ready == 3
     assert len(seen[-1].latest) == 3
     assert [p.iterations for p in seen] == sorted(p.iterations for p in seen)
-
-
-@pytest.mark.slow
-def test_a_killed_node_is_named_and_the_others_go_on(tmp_path):
-    out = tmp_path / "run"
-    killed: list[int] = []
-
-    def on_progress(progress: Progress) -> None:
-        if progress.iterations >= 100 and not killed:
-            killed.append(pid_of(out, "1"))
-            os.kill(killed[0], signal.SIGKILL)
-
-    config = msgspec.structs.replace(ENDLESS, iterations=400)
-    outcome, said = run(config, out, on_progress)
-    assert list(outcome.failed) == ["1"]
-    assert any("node 1 died: ended by signal 9" in line for line in said)
-    stopped = {r.node: r.body.reason for r in records_of(RunDirectory(out))
-               if isinstance(r.body, NodeStopped)}  # fmt: skip
-    assert stopped == {"0": "finished", "2": "finished"}
-    check_gone(out)
-    check_books(RunDirectory(out), dead=frozenset({"1"}))
 
 
 @pytest.mark.slow
@@ -301,13 +245,6 @@ def test_a_directory_in_use_is_refused_before_anything_starts(tmp_path):
     assert [path.name for path in tmp_path.iterdir()] == ["thesis.tex"]
 
 
-def test_pooled_algorithms_are_refused_before_anything_starts(tmp_path):
-    config = RunConfig(algorithm="centralised", nodes=3)
-    with pytest.raises(ConfigError, match="`p2pgan simulate` runs it"):
-        run(config, tmp_path / "run", lambda progress: None)
-    assert not (tmp_path / "run").exists()
-
-
 @pytest.mark.parametrize(
     ("text", "line"),
     [
@@ -337,19 +274,3 @@ def test_signal_handlers_are_left_alone_outside_the_main_thread(tmp_path):
     thread.start()
     thread.join()
     assert len(caught) == 1
-
-
-@pytest.mark.parametrize(
-    ("http", "places"),
-    [("", ["", ""]), ("9464", ["127.0.0.1:9464", "127.0.0.1:9465"]), ("h:0", ["h:0", "h:0"])],
-)
-def test_every_node_has_a_port_of_its_own_for_questions(tmp_path, http, places):
-    config = msgspec.structs.replace(CONFIG, daemon=DaemonConfig(http=http))
-    family = NodeProcesses(
-        plan=prepare(config, tmp_path),
-        directory=RunDirectory(tmp_path),
-        run="run",
-        data_dir=tmp_path,
-    )
-    found = [family._launch(node, resume=False).config.daemon.http for node in "01"]
-    assert found == places

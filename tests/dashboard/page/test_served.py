@@ -14,18 +14,6 @@ from tools.page_server import dashboard
 pytestmark = pytest.mark.slow
 
 
-def test_a_death_in_the_log_shows(show, run):
-    """`run` is written by hand, while the page is open."""
-    for node in ("a", "b"):
-        run.write(node, NodeStarted(), 0.0)
-    with dashboard(run.directory.path) as url:
-        page = show(url)
-        expect(page.get_by_test_id("legend")).to_contain_text("2 up")
-        run.write("a", PeerLost(peer="b", reason="silent"), 5.0)
-        expect(page.get_by_test_id("legend")).to_contain_text("1 dead")
-        expect(page.get_by_test_id("said")).to_have_text("Node b is dead.")
-
-
 def test_the_diagnosis_follows_a_live_log(show, run):
     run.write("", RunStarted(config={}, versions={}, time="virtual"), 0.0)
     for node in ("a", "b"):

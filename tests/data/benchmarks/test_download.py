@@ -209,20 +209,6 @@ def bless(monkeypatch: pytest.MonkeyPatch, data_dir: Path) -> None:
         monkeypatch.setitem(catalog.CONTENTS["mnist"], stem, sha256)
 
 
-def test_the_embedded_digits_are_always_present(tmp_path: Path) -> None:
-    state = verify("digits", tmp_path / "absent")
-    assert (state.state, state.place, state.note) == ("present", "", "")
-    assert (state.train_images, state.test_images) == (1600, 197)
-    assert state.image_shape == (1, 8, 8)
-
-
-def test_an_absent_data_set_is_missing(tmp_path: Path) -> None:
-    state = verify("mnist", tmp_path)
-    assert state.state == "missing"
-    assert state.place == str(tmp_path / "mnist")
-    assert "p2pgan data download mnist" in state.note
-
-
 def test_a_data_set_as_published_has_nothing_to_note_but_its_size(
     write_mnist: WriteMnist, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -227,9 +227,6 @@ def test_the_divergence_knows_its_extremes():
     assert class_divergence(one, one) == 0
 
 
-CPU = torch.device("cpu")
-
-
 def images(count: int, seed: int) -> Tensor:
     values = np.random.default_rng(seed).uniform(-1, 1, (count, 1, 12, 12))
     return torch.from_numpy(values).float()

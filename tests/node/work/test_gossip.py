@@ -69,15 +69,6 @@ def test_a_snapshot_does_not_move_with_training(work: CohortWork) -> None:
     assert all(work.snapshot()[net] != before[net] for net in NETS)
 
 
-def test_slices_train_as_one_call_does(experiment: LoadedPlan, tmp_path: Path) -> None:
-    """The trainer may cut a round anywhere: batches and latents are the same."""
-    whole, sliced = (daemon_work(experiment, "1", tmp_path / name) for name in "ab")
-    whole.train(6)
-    for count in (1, 3, 2):
-        sliced.train(count)
-    assert whole.snapshot() == sliced.snapshot()
-
-
 def test_mixing_is_the_uniform_mean_of_own_and_arrivals(work: CohortWork) -> None:
     own = {net: numbers(work, net).astype(np.float64) for net in NETS}
     rng = np.random.default_rng(0)

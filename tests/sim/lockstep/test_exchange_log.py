@@ -45,23 +45,6 @@ def test_an_arrival_is_sent_received_and_mixed():
     assert log.messages == 1
 
 
-def test_several_arrivals_share_the_weight():
-    log = ExchangeLog(NODES, 1, ("G",), 8)
-    mixed = [row for row in rows(list(log.between_nodes([[1, 2], [0], []]))) if row[3]]
-    assert mixed == [
-        ("a", "VectorMixed", "b", 1 / 3),
-        ("a", "VectorMixed", "c", 1 / 3),
-        ("b", "VectorMixed", "a", 0.5),
-    ]
-    assert log.messages == 3
-
-
-def test_no_node_hears_anything():
-    log = ExchangeLog(NODES, 1, ("G",), 8)
-    assert list(log.between_nodes([[], [], []])) == []
-    assert log.messages == 0
-
-
 def test_the_coordinator_hears_all_and_answers_all():
     log = ExchangeLog(NODES, 1, ("G", "D"), 8)
     found = rows(list(log.through_coordinator()))

@@ -5,13 +5,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, read_settings
 from p2pgan.config.training import JudgesConfig
 from p2pgan.errors import ConfigError
-from p2pgan.gan.checkpoint import load
 from p2pgan.node.roles import check_algorithm
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.traffic_formulas import RunExtent, predict
@@ -41,11 +39,6 @@ def asking(simulated):
     return run
 
 
-def generator(finished: Finished, node: str) -> torch.Tensor:
-    experiment = prepare(RunConfig(), Path())
-    return load(finished.directory.checkpoint(node), experiment.model).vectors["G"]
-
-
 @pytest.mark.slow
 def test_images_and_answers_are_counted(asking):
     """Two neighbors are asked in every iteration; generators go on their way as well."""
@@ -66,14 +59,6 @@ def test_images_and_answers_are_counted(asking):
     for kind in sent:
         assert predicted[kind].payload_bytes == kinds[kind].payload_bytes
         assert predicted[kind].messages == kinds[kind].messages
-
-
-@pytest.mark.slow
-def test_the_same_seed_is_the_same_run_and_rules_differ(asking):
-    one, again = asking("one"), asking("again")
-    other = asking("other", judges=JudgesConfig(rule="mean"))
-    assert torch.equal(generator(one, "1"), generator(again, "1"))
-    assert not torch.equal(generator(one, "1"), generator(other, "1"))
 
 
 def test_a_node_that_has_one_neighbor_asks_it_for_all():

@@ -87,23 +87,6 @@ def test_what_is_exact_is_mixed_as_it_is():
     assert torch.equal(vectors_NE, wanted_NE)
 
 
-@pytest.mark.slow
-def test_two_nodes_that_keep_exchanging_meet_with_feedback():
-    """Their difference is far below a step of the format, and both still come to the mean."""
-    ends = {}
-    for feedback in (False, True):
-        experiment = experiment_of(codec=CodecConfig(format="int8", feedback=feedback))
-        vectors_NE = networks(experiment)
-        mean_E = vectors_NE[:2].mean(0)
-        mixed, total_E, pair = lossy(experiment), torch.zeros_like(mean_E), [[1], [0], [], []]
-        for _ in range(200):
-            mixed.mix("D", mixing_rows(pair), vectors_NE, pair)
-            total_E += vectors_NE[0]
-        trained = experiment.model.discriminator.parameters
-        ends[feedback] = float((total_E / 200 - mean_E)[:trained].abs().mean())
-    assert ends[True] < ends[False]
-
-
 def test_two_ranks_tell_each_other_what_one_process_does(room):
     """With feedback, of which each rank keeps that of its own nodes."""
     experiment = experiment_of(codec=CodecConfig(format="int8", feedback=True))

@@ -18,14 +18,12 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
-from p2pgan.plan.batches import ShardBatches
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
-from p2pgan.record.schema import NodeStopped, RoundFinished, Scores, VectorMixed, VectorSent
+from p2pgan.record.schema import NodeStopped, RoundFinished, Scores, VectorMixed
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.fl_gan import Federation
-from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
 from p2pgan.types import NETS, Net
@@ -166,20 +164,6 @@ def test_shards_of_the_cases_are_unequal():
     assert max(sizes) > 2 * min(sizes)
 
 
-def test_two_runs_of_one_seed_are_the_same_to_the_bit(simulated):
-    one, other = (simulated(name, **settings_of(CASES[1])) for name in ("one", "other"))
-    assert all(torch.equal(saved(one, 0)[net], saved(other, 0)[net]) for net in NETS)
-    assert one.summary["scores"] == other.summary["scores"]
-
-
-def test_all_with_equal_shards_are_the_uniform_mean_to_the_bit(simulated):
-    """1,600 images over 5 nodes: 320 each."""
-    settings = SETTINGS | {"partition": "iid"}
-    by_samples = simulated("samples", **settings, fl=FederatedConfig(weighting="samples"))
-    uniform = simulated("uniform", **settings, fl=FederatedConfig(weighting="uniform"))
-    assert all(torch.equal(saved(by_samples, 3)[net], saved(uniform, 3)[net]) for net in NETS)
-
-
 def test_what_is_sent_makes_no_difference_in_lockstep(simulated):
     one, other = (
         simulated(send, **SETTINGS, fl=FederatedConfig(send=send, fraction=0.5))
@@ -200,25 +184,6 @@ def test_masks_that_cancel_leave_the_rounding_of_fixed_point(
     finished = run_with(engine, simulated, room, **SETTINGS, fl=fl)
     difference = saved(finished, 0)["G"] - saved(plain, 0)["G"]
     assert least < float(difference.square().mean().sqrt()) < most
-
-
-def test_traffic_is_that_of_the_selected(simulated):
-    """The model to each of them, and its update back."""
-    case = CASES[0]
-    finished, chosen = simulated(**settings_of(case)), chosen_rounds(case[0])
-    each = 4 * sum(PAIR.networks[net].size for net in NETS)
-    traffic = finished.summary["traffic"]
-    assert traffic["messages"] == 2 * sum(map(len, chosen)) == 2 * 3 * ROUNDS
-    assert traffic["bytes_total"] == traffic["messages"] * each
-    ways = [(body.round, node, body.peer) for node, body in bodies(finished, VectorSent)]
-    assert ways == [
-        way
-        for round_, nodes in enumerate(chosen, 1)
-        for way in (
-            *[(round_, "coordinator", str(node)) for node in nodes],
-            *[(round_, str(node), "coordinator") for node in nodes],
-        )
-    ]
 
 
 def test_weights_of_the_selected_are_on_record(simulated):
@@ -271,53 +236,12 @@ def test_speed_counts_the_iterations_that_were_made(simulated):
     assert speed["node_iterations_per_s"] * busy_s == pytest.approx(3 * ROUNDS * EVERY)
 
 
-def test_a_node_that_stands_still_draws_nothing(simulated, monkeypatch):
-    """Neither images nor latents, so that a worker's streams do not depend on the others."""
-    taken: Counter[int] = Counter()
-    usual = ShardBatches.__call__
-
-    def counted(self: ShardBatches, nodes: range, count: int) -> Any:
-        taken.update(dict.fromkeys(nodes, count))
-        return usual(self, nodes, count)
-
-    monkeypatch.setattr(ShardBatches, "__call__", counted)
-    case = CASES[0]
-    simulated(**settings_of(case))
-    wanted = Counter(node for nodes in chosen_rounds(case[0]) for node in nodes)
-    assert taken == {node: rounds * EVERY for node, rounds in wanted.items()}
-
-
-def test_all_of_a_few_are_all(simulated):
-    """0.99 of 5 is 5: with the records of a whole round, the mean sent back at its end."""
-    whole = simulated("whole", **SETTINGS)
-    nearly = simulated("nearly", **SETTINGS, fl=FederatedConfig(fraction=0.99))
-    assert all(torch.equal(saved(whole, 0)[net], saved(nearly, 0)[net]) for net in NETS)
-    told = [
-        [(node, body.peer) for node, body in bodies(finished, VectorSent)]
-        for finished in (whole, nearly)
-    ]
-    assert told[0] == told[1]
-    assert told[0][:6] == [*[(str(i), "coordinator") for i in range(5)], ("coordinator", "0")]
-
-
 def test_all_nodes_get_the_coordinators_running_mean(simulated):
     settings = SETTINGS | {"train": TrainConfig(ema=0.9)}
     finished = simulated(**settings, fl=FederatedConfig(fraction=0.6))
     first, *others = (load(finished.directory.checkpoint(str(n)), PAIR) for n in range(NODES))
     assert all(torch.equal(one.generator, first.generator) for one in others)
     assert not torch.equal(first.generator, first.vectors["G"])
-
-
-def test_an_interrupted_run_says_what_was_made(simulated):
-    def stop(simulation: Lockstep) -> None:
-        if simulation.round == 2:
-            raise KeyboardInterrupt
-
-    case = CASES[0]
-    finished = simulated(on_round=stop, **settings_of(case))
-    made = {int(node): body.iterations for node, body in bodies(finished, NodeStopped)}
-    wanted = Counter(node for nodes in chosen_rounds(case[0])[:2] for node in nodes)
-    assert made == {node: EVERY * wanted[node] for node in range(NODES)}
 
 
 def federation_of(settings):

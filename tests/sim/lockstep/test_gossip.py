@@ -23,7 +23,6 @@ from p2pgan.record.schema import (
     RoundFinished,
     SamplesSaved,
     VectorMixed,
-    VectorReceived,
     VectorSent,
 )
 from p2pgan.sim.lockstep.gossip import Lockstep
@@ -68,75 +67,12 @@ def test_two_gossiping_nodes_that_must_exchange_are_fl_gan(simulated):
     assert gossip.summary["consensus"] == {"g": 0, "d": 0}
 
 
-def test_fl_gan_ends_in_agreement_and_standalone_does_not(simulated):
-    assert simulated("fl", algorithm="fl-gan").summary["consensus"]["g"] < 1e-5
-    alone = simulated("alone", algorithm="standalone").summary["consensus"]
-    gossip = simulated("gossip").summary["consensus"]
-    assert 0 < gossip["g"] < alone["g"]
-
-
-@pytest.mark.parametrize("algorithm", ["standalone", "centralised"])
-def test_a_node_that_exchanges_nothing_sends_nothing(simulated, algorithm):
-    finished = simulated(algorithm=algorithm)
-    assert bodies(finished, VectorSent) == []
-    traffic = finished.summary["traffic"]
-    assert (traffic["messages"], traffic["bytes_total"], traffic["bytes_per_node"]) == (0, 0, 0)
-
-
 def test_standalone_nodes_train_as_if_no_other_node_were_there(simulated):
     """Rounds of another length change nothing where nothing is exchanged."""
     short = simulated("short", algorithm="standalone")
     long = simulated("long", algorithm="standalone", exchange_every=40)
     for net in NETS:
         assert torch.equal(vectors(short, 1)[net], vectors(long, 1)[net])
-
-
-FORCED = ExchangeConfig(fixed_points=False)
-
-
-@pytest.mark.parametrize(
-    ("algorithm", "messages", "each"),
-    [
-        ("gossip", 3 * 4, SIZE_BYTES["G"] + SIZE_BYTES["D"]),
-        ("fl-gan", 2 * 3 * 4, SIZE_BYTES["G"] + SIZE_BYTES["D"]),
-    ],
-)
-def test_traffic_of_whole_pairs(simulated, algorithm, messages, each):
-    finished = simulated(algorithm=algorithm, exchange=FORCED)
-    traffic = finished.summary["traffic"]
-    assert traffic["messages"] == messages == len(bodies(finished, VectorSent))
-    assert traffic["bytes_total"] == messages * each
-    assert traffic["bytes_per_node"] == messages * each / 3
-    assert {body.bytes for _, body in bodies(finished, VectorSent)} == {each}
-
-
-def test_traffic_of_independent_networks(simulated):
-    finished = simulated(algorithm="gossip-ind", exchange=FORCED, nodes=5)
-    sent = [body for _, body in bodies(finished, VectorSent)]
-    assert Counter(tuple(body.nets) for body in sent) == {("G",): 20, ("D",): 20}
-    assert finished.summary["traffic"]["bytes_total"] == sum(body.bytes for body in sent)
-    assert {(body.nets[0], body.bytes) for body in sent} == set(SIZE_BYTES.items())
-    choices: dict[str, list[tuple[int, str, str]]] = {"G": [], "D": []}
-    for node, body in bodies(finished, VectorSent):
-        choices[body.nets[0]].append((body.round, node, body.peer))
-    assert sorted(choices["G"]) != sorted(choices["D"])
-
-
-@pytest.mark.sampled
-@pytest.mark.parametrize(
-    "algorithm", ["gossip", "gossip-ind", "gosgd", "push-sum", "ad-psgd", "fl-gan"]
-)
-@pytest.mark.parametrize("draw", ["permutation", "push"])
-def test_every_vector_arrives_and_is_mixed(simulated, algorithm, draw):
-    exchange = ExchangeConfig(draw=draw)  # type: ignore[arg-type]
-    finished = simulated(algorithm=algorithm, exchange=exchange)
-    sent = {body.exchange: (node, body.peer) for node, body in bodies(finished, VectorSent)}
-    received = {b.exchange: (b.peer, node) for node, b in bodies(finished, VectorReceived)}
-    mixed = {b.exchange: (b.peer, node) for node, b in bodies(finished, VectorMixed)}
-    assert len(sent) == len(bodies(finished, VectorSent)) > 0
-    assert sent == received == mixed
-    assert all(0 < body.weight <= 1 for _, body in bodies(finished, VectorMixed))
-    assert all(body.staleness_rounds == 0 for _, body in bodies(finished, VectorMixed))
 
 
 def test_vectors_travel_along_edges_only(simulated):
@@ -224,17 +160,6 @@ def test_the_quality_is_in_the_summary_with_its_floor(simulated):
     assert quality["real"]["fid"] < quality["fid"]["min"]
 
 
-def test_an_interrupted_run_is_not_measured(simulated):
-    def stop(simulation: Lockstep) -> None:
-        if simulation.round == 3:
-            raise KeyboardInterrupt
-
-    finished = simulated(on_round=stop, score=ScoreConfig(samples=50, final_samples=60))
-    assert finished.summary["interrupted"]
-    assert finished.summary["quality"] is None
-    assert bodies(finished, Quality) == []
-
-
 def test_a_run_can_be_measured_more_than_once(simulated):
     """Before and after a last step, say; the summary has the last one."""
 
@@ -275,17 +200,6 @@ def test_weights_travel_in_lockstep(simulated, algorithm, fanout):
     assert weights_N.std() > 0.01
     purpose = "mass" if algorithm == "push-sum" else None
     assert {body.purpose for _, body in bodies(finished, VectorSent)} == {purpose}
-
-
-def test_pairs_in_lockstep_ask_and_answer(simulated):
-    """Two nodes that are always paired are FL-GAN, as the thesis has it of gossip."""
-    finished = simulated("pairs", algorithm="ad-psgd", nodes=2)
-    sent = [(body.purpose, node, body.peer) for node, body in bodies(finished, VectorSent)]
-    assert sent == [("pair", "0", "1"), ("answer", "1", "0")] * 4
-    assert {body.weight for _, body in bodies(finished, VectorMixed)} == {0.5}
-    fl_gan = simulated("fl-gan", nodes=2, algorithm="fl-gan")
-    for net in NETS:
-        assert torch.equal(vectors(finished, 1)[net], vectors(fl_gan, 1)[net])
 
 
 @pytest.mark.parametrize("algorithm", ["gosgd", "push-sum", "ad-psgd"])

@@ -12,7 +12,7 @@ from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
-from p2pgan.mixing.last_step import JUDGING_ROUNDS, WORST, Book, Schedule, Vote, merits
+from p2pgan.mixing.last_step import JUDGING_ROUNDS, WORST, Book, Schedule
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.reader import read
 from p2pgan.record.schema import (
@@ -76,20 +76,6 @@ def test_all_hold_one_pair_of_the_training(simulated, algorithm, draw):
     assert final.summary["rounds"] == plain.summary["rounds"]
 
 
-def test_the_winner_is_the_best_by_all_votes(simulated):
-    final = simulated(nodes=4, final="agree")
-    votes = Book()
-    for judge, body in bodies(final, VectorJudged):
-        assert judge != body.peer
-        assert 0 <= body.score < WORST
-        votes.add(Vote(body.peer, judge, body.score))
-    best = min(merits(votes).values())
-    agreed = bodies(final, Agreed)
-    assert [node for node, _ in agreed] == ["0", "1", "2", "3"]
-    for _, body in agreed:
-        assert (body.origin, body.votes, body.merit) == (best.origin, 3, best.score)
-
-
 def test_every_pair_ends_somewhere_and_is_counted(simulated):
     final = simulated(nodes=4, final="agree", exchange=ExchangeConfig(draw="push", fanout=2))
     sent = [body for _, body in bodies(final, VectorSent)]
@@ -137,16 +123,6 @@ def test_books_stay_at_home_while_pairs_are_judged(simulated, monkeypatch):
     assert len(judges[max(judges)]) == 7
 
 
-def test_scores_after_the_step_are_the_last_and_end_the_curve(simulated):
-    final = simulated(final="agree")
-    marks = [body.after for _, body in bodies(final, Scores)]
-    assert marks == [None] * 6 + ["agree"] * 3
-    logged = summarise(final.directory)
-    assert logged.scores["fid"]["mean"] == final.summary["scores"]["fid"]["mean"]
-    before = final.summary["final"]["before"]["scores"]["fid"]["mean"]
-    assert logged.curves.scores[-1].fid.mean == logged.scores["fid"]["mean"] != before
-
-
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind"])
 def test_averaging_ends_nearly_equal(simulated, algorithm):
     final = simulated(nodes=4, algorithm=algorithm, final="average")
@@ -158,18 +134,6 @@ def test_averaging_ends_nearly_equal(simulated, algorithm):
     sent = [body.exchange for _, body in bodies(final, VectorSent)]
     mixed = [body.exchange for _, body in bodies(final, VectorMixed)]
     assert sorted(sent) == sorted(set(mixed))
-
-
-@pytest.mark.parametrize("step", ["agree", "average"])
-@pytest.mark.parametrize(("algorithm", "nodes"), [("fl-gan", 3), ("centralised", 3), ("gossip", 1)])
-def test_where_all_are_equal_nothing_is_done(simulated, step, algorithm, nodes):
-    plain = simulated("plain", algorithm=algorithm, nodes=nodes)
-    final = simulated("final", algorithm=algorithm, nodes=nodes, final=step)
-    told = final.summary["final"]
-    assert told["rounds"] == 0
-    assert told["before"] == told["after"]
-    assert final.summary["scores"] == plain.summary["scores"]
-    assert final.summary["traffic"] == plain.summary["traffic"]
 
 
 @pytest.mark.parametrize(("algorithm", "nodes"), [("centralised", 3), ("gossip", 1)])

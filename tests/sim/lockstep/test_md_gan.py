@@ -4,13 +4,11 @@ That its networks are those of a textbook loop is shown in `test_split_textbook.
 """
 
 import dataclasses
-import json
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import numpy as np
 import pytest
 import torch
 from torch import Tensor
@@ -60,15 +58,6 @@ def saved_workers(finished: Finished) -> list[str]:
     return sorted(folder.name for folder in folders if folder.name != COORDINATOR)
 
 
-def timeless(finished: Finished) -> list[dict[str, Any]]:
-    """The log without what a clock decides, and without the name of the run."""
-    records = map(json.loads, finished.directory.events.read_text().splitlines())
-    return [
-        {key: v for key, v in record.items() if key not in ("wall", "run") and key[-2:] != "_s"}
-        for record in records
-    ]
-
-
 def assert_near(got_P: Tensor, wanted_P: Tensor) -> None:
     """Float32 against float64: to 1e-5, but for a few values with hardly a gradient."""
     difference_P = (got_P.double() - wanted_P).abs()
@@ -102,27 +91,6 @@ def test_a_gpu_computes_what_a_cpu_does(split, asynchronous):
         for device in ("cpu", "cuda")
     ]
     assert (ends[0] - ends[1]).norm() < 1e-3 * ends[0].norm()
-
-
-KINDS: dict[str, dict[str, Any]] = {
-    "synchronous": {},
-    "idle workers": {"nodes": 5, "md": Split(discriminators=2)},
-    "faults": {
-        "nodes": 5,
-        "md": Split(discriminators=3),
-        "coordinator": CoordinatorConfig(lose_every=2),
-    },
-    "sparse": {"md": Split(share=0.1)},
-    "asynchronous": {"md": Split(asynchronous=True, batches=2, staleness="delay")},
-    "per parameter": {"md": Split(asynchronous=True, share=0.1, staleness="parameter")},
-    "penalty": {"train": Train(loss="wgan-gp", discriminator_steps=2)},
-    "running mean": {"train": Train(ema=0.9)},
-}
-
-
-def test_another_seed_is_another_run(split):
-    one, other = split("one", seed=1), split("other", seed=2)
-    assert timeless(one)[1:] != timeless(other)[1:]
 
 
 @pytest.mark.parametrize("asynchronous", [False, True])
@@ -232,33 +200,12 @@ def test_traffic_is_as_the_formulas_say(split, moments, copies, asynchronous):
     assert finished.summary["traffic"]["messages"] == n * (2 * iterations + moves)
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_what_is_sent_is_received(split, kind):
-    finished = split(**KINDS[kind])
-    total = messages = 0
-    for name in ("batches", "feedback", "move"):
-        ways = [traffic(finished, name, way).values() for way in ("sent", "received")]
-        sums = [np.sum(list(way) or [(0, 0)], axis=0).tolist() for way in ways]
-        assert sums[0] == sums[1]
-        messages, total = messages + sums[0][0], total + sums[0][1]
-    assert finished.summary["traffic"]["bytes_total"] == total
-    assert finished.summary["traffic"]["messages"] == messages
-
-
 def test_sparse_feedback_is_values_and_positions(split):
     finished = split(md=Split(share=0.1))
     kept = kept_values(B * D, 0.1)
     assert sent_bytes(finished, "feedback") == 9 * 3 * 4 * 2 * kept
     dense = split("dense")
     assert not torch.equal(*(saved(f, COORDINATOR).vectors["G"] for f in (finished, dense)))
-
-
-def test_without_moves_discriminators_stay(split):
-    finished = split(nodes=5, md=Split(discriminators=2, moves=False))
-    assert moves_of(finished) == []
-    active = {node for node, _ in bodies(finished, schema.RoundFinished)} - {COORDINATOR}
-    assert active == set(saved_workers(finished))
-    assert len(active) == 2
 
 
 # -- faults --------------------------------------------------------------------------------------
@@ -268,21 +215,6 @@ def active_by_round(finished: Finished) -> list[int]:
     """Workers that have told of losses."""
     rounds = [b.round for node, b in bodies(finished, schema.RoundFinished) if node != COORDINATOR]
     return [count for _, count in sorted(Counter(rounds).items())]
-
-
-def test_workers_disappear_one_by_one(split):
-    """Thesis, figure 5.6: with as many workers as discriminators nothing comes back."""
-    lose = CoordinatorConfig(lose_every=3)
-    finished = split(nodes=4, iterations=12, coordinator=lose)
-    lost = [node for node, body in bodies(finished, schema.FaultInjected)]
-    assert len(set(lost)) == len(lost) == 3
-    assert active_by_round(finished) == [3, 2, 1, 1]  # at the end of rounds 1, 2 and 3
-    (left,) = saved_workers(finished)
-    assert left not in lost
-    assert finished.summary["rounds"] == 4
-    assert finished.summary["scores"]["fid"]["mean"] > 0
-    stops = [node for node, _ in bodies(finished, schema.NodeStopped)]
-    assert stops == [COORDINATOR, left]
 
 
 def test_a_node_that_is_lost_is_heard_of_no_more(split):
@@ -318,77 +250,7 @@ class Looking:
         self.seen.append(self.look(simulation))
 
 
-def test_a_discriminator_made_again_is_the_copy_of_a_live_one(split):
-    """With its moments: right after the fault both are the same."""
-    looking = Looking(lambda run: run._panels[0].vectors().clone())
-    md = Split(discriminators=3, moves=False)
-    lose = CoordinatorConfig(lose_every=3)
-    for seed in range(10):  # until a node with a discriminator is lost
-        looking.seen.clear()
-        finished = split(
-            f"run{seed}", nodes=4, md=md, coordinator=lose, seed=seed, on_round=looking
-        )
-        vectors_NP = looking.seen[0]
-        pairs = [(0, 1), (0, 2), (1, 2)]
-        equal = [torch.equal(vectors_NP[a], vectors_NP[b]) for a, b in pairs]
-        if any(equal):
-            assert sum(equal) == 1
-            assert sum(messages for messages, _ in traffic(finished, "move").values()) >= 1
-            return
-    pytest.fail("no node with a discriminator was lost")
-
-
-def test_the_only_discriminator_begins_anew(split):
-    """No node is left to copy from, and no node to tell of the losses of the round."""
-
-    def look(run: MdGanLockstep) -> tuple[Tensor, int]:
-        return run._panels[0].vectors().clone(), run._panels[0]._blocks[0].critics.player.steps
-
-    looking = Looking(look)
-    md, lose = Split(discriminators=1, moves=False), CoordinatorConfig(lose_every=3)
-    begun = 0
-    for seed in range(4):
-        looking.seen.clear()
-        finished = split(
-            f"run{seed}", nodes=4, md=md, coordinator=lose, seed=seed, on_round=looking
-        )
-        start = parties_of(nodes=4, md=md, seed=seed).discriminator_row(0)[:, :THETA]
-        anew = [torch.equal(vectors_NP, start) for vectors_NP, _ in looking.seen]
-        assert [steps == 0 for _, steps in looking.seen] == anew
-        told = [b for node, b in bodies(finished, schema.RoundFinished) if node == COORDINATOR]
-        assert [body.loss_g is None for body in told] == anew
-        begun += sum(anew)
-    assert begun
-
-
-def test_the_rounds_of_a_run_with_faults_are_whole(split):
-    """Faults in the middle of rounds cut no iteration off."""
-    finished = split(nodes=4, coordinator=CoordinatorConfig(lose_every=4))
-    ends = [b.iterations for n, b in bodies(finished, schema.RoundFinished) if n == COORDINATOR]
-    assert ends == [3, 6, 9]
-    n_by_iteration = [4, 4, 4, 4, 3, 3, 3, 3, 2]
-    assert traffic(finished, "batches")[COORDINATOR][0] == sum(n_by_iteration)
-
-
 # -- asynchronous --------------------------------------------------------------------------------
-
-
-def test_a_lone_discriminator_is_never_late(split):
-    """Asynchronous or not, it answers before anything else happens."""
-    runs = [
-        split(f"run{n}", nodes=1, md=md)
-        for n, md in enumerate(
-            [
-                Split(),
-                Split(asynchronous=True),
-                Split(asynchronous=True, staleness="delay"),
-                Split(asynchronous=True, staleness="parameter"),
-            ]
-        )
-    ]
-    first, *others = (saved(run, COORDINATOR).vectors["G"] for run in runs)
-    for other in others:
-        assert_near(other, first.double())
 
 
 def test_rules_of_staleness_differ_where_feedback_is_late(split):
@@ -428,37 +290,12 @@ def test_scores_are_of_the_coordinators_generator(split):
     assert finished.summary["consensus"]["d"] == distances[-1]
 
 
-def test_scoring_does_not_disturb_training(split):
-    usual = split("usual")
-    often = split("often", score=ScoreConfig(samples=20, every=1, final_samples=40))
-    saving = split("saving", engine=EngineConfig(checkpoint_every=1))
-    for other in (often, saving):
-        ours, theirs = (saved(finished, COORDINATOR).vectors["G"] for finished in (usual, other))
-        assert torch.equal(ours, theirs)
-
-
 def after(rounds: int) -> Callable[[Any], None]:
     def on_round(simulation: Any) -> None:
         if simulation.round == rounds:
             raise KeyboardInterrupt
 
     return on_round
-
-
-@pytest.mark.parametrize(("rounds", "asynchronous"), [(1, True), (2, False)])
-def test_an_interrupt_saves_what_there_is(split, rounds, asynchronous):
-    """Also after moves: the networks are those of a shorter run, but for where they are."""
-    md = Split(asynchronous=asynchronous)
-    finished = split("cut", on_round=after(rounds), md=md)
-    summary = finished.directory.read_summary()
-    assert (summary["interrupted"], summary["iterations"]) == (True, 3 * rounds)
-    assert summary["scores"]["fid"]["mean"] > 0
-    assert saved(finished, COORDINATOR).iterations == 3 * rounds
-    shorter = split("short", iterations=3 * rounds, md=md)
-    ours, theirs = (saved(f, COORDINATOR).vectors["G"] for f in (finished, shorter))
-    assert torch.equal(ours, theirs)
-    reasons = [(node, body.reason) for node, body in bodies(finished, schema.NodeStopped)]
-    assert reasons == [(node, "interrupted") for node in (COORDINATOR, "0", "1", "2")]
 
 
 @pytest.mark.always

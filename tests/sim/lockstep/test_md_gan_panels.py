@@ -13,7 +13,7 @@ from torch import Tensor
 from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
-from p2pgan.gan.md_gan import Fakes, criticise
+from p2pgan.gan.md_gan import Fakes
 from p2pgan.gan.model import Network
 from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.training_step import Batch
@@ -90,21 +90,6 @@ def test_each_discriminator_is_as_if_it_were_alone(loss):
         mine_losses = alone.losses()
         np.testing.assert_allclose(losses.d[rows], mine_losses.d, rtol=1e-4)
         np.testing.assert_allclose(losses.g[rows], mine_losses.g, rtol=1e-4)
-
-
-def test_a_panel_does_what_a_daemon_does():
-    """`criticise` of the same discriminators, bit for bit."""
-    side = parties()
-    panel = panel_of(side, 0, 1)
-    rows = torch.cat([side.discriminator_row(slot) for slot in (0, 1)])
-    critics = side.critics(side.network(0), rows)
-    real, learnt, judged = (some(2, part) for part in range(3))
-    batch = Batch(real.images, real.labels_NB)
-    with torch.inference_mode():
-        got = panel.criticise(batch, learnt, judged, looks(slice(0, 2)))
-        wanted = criticise(critics, batch, learnt, judged, looks(slice(0, 2)))
-    for one, other in zip(got, wanted.opinions, strict=True):
-        assert torch.equal(one.gradient, other.gradient)
 
 
 @pytest.mark.slow

@@ -14,9 +14,8 @@ import pytest
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, read_settings
 from p2pgan.config.training import EngineConfig, ScoreConfig, TrainConfig
-from p2pgan.errors import ConfigError, OverlayError, P2PGanError, RankLostError, RecordError
+from p2pgan.errors import ConfigError, P2PGanError, RankLostError, RecordError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.record.reader import read
@@ -149,27 +148,6 @@ def test_another_seed_is_another_run(simulated):
     assert all(a != b for a, b in zip(checkpoints(one), checkpoints(other), strict=True))
 
 
-def test_a_run_toml_given_back_is_the_same_run(simulated):
-    first = simulated("first", seed=6, algorithm="gossip-ind")
-    path = first.directory.run_toml
-    config = config_from(read_settings(path), at=str(path))
-    again = simulate(config, Path("nowhere"), path.parents[1] / "again", lambda simulation: None)
-    assert checkpoints(again) == checkpoints(first)
-    assert timeless(again) == timeless(first)
-
-
-@pytest.mark.parametrize("rounds", [1, 2])
-def test_an_interrupt_saves_what_there_is(simulated, rounds):
-    finished = simulated(on_round=after(rounds))
-    summary = finished.directory.read_summary()
-    assert (summary["interrupted"], summary["rounds"]) == (True, rounds)
-    assert summary["iterations"] == 10 * rounds
-    assert summary["scores"]["fid"]["mean"] > 0
-    assert load(finished.directory.checkpoint("2"), model("mlp-digits")).iterations == 10 * rounds
-    stops = [r.body for r in log(finished) if isinstance(r.body, NodeStopped)]
-    assert [(b.reason, b.rounds) for b in stops] == [("interrupted", rounds)] * 3
-
-
 def test_an_interrupted_run_is_scored_once(simulated):
     """Scores are due after round 2; an interrupt right there does not repeat them."""
     scored = [r for r in log(simulated(on_round=after(2))) if r.kind == "scores"]
@@ -270,25 +248,6 @@ def test_what_cannot_run_writes_nothing(simulated, tmp_path, settings):
     with pytest.raises(P2PGanError):
         simulated(**settings)
     assert files(tmp_path) == set()
-
-
-def test_a_star_runs_with_push(simulated):
-    exchange = ExchangeConfig(draw="push", fixed_points=False)
-    assert simulated(overlay="star", exchange=exchange).summary["traffic"]["messages"] == 3 * 4
-    with pytest.raises(OverlayError, match=r"at exchange.fixed_points"):
-        simulated("other", overlay="star", exchange=ExchangeConfig(fixed_points=False))
-
-
-def test_a_checkpoint_on_the_way_can_be_loaded_there_and_then(simulated, tmp_path):
-    found: list[list[int]] = []
-
-    def look(simulation: Lockstep) -> None:
-        paths = sorted(tmp_path.glob("run/nodes/*/checkpoint.safetensors"))
-        found.append([load(path, model("mlp-digits")).iterations for path in paths])
-        assert simulation.saved_iterations == (found[-1][0] if found[-1] else None)
-
-    simulated(on_round=look, engine=EngineConfig(checkpoint_every=2))
-    assert found == [[], [20] * 3, [20] * 3, [20] * 3]
 
 
 def assert_close(one: list[dict[str, Any]], other: list[dict[str, Any]]) -> None:

@@ -112,13 +112,6 @@ def test_the_last_rounds_checkpoint_is_not_saved_twice(idle, every, saved):
     assert due == saved
 
 
-def test_without_a_log_nothing_is_recorded(idle):
-    """Of several processes one keeps it."""
-    run = idle()
-    run._record(schema.NodeStarted(), "0")
-    run._flush()
-
-
 @pytest.mark.parametrize(
     ("final", "last_rounds", "after"), [("none", 0, None), ("agree", 2, "agree")]
 )

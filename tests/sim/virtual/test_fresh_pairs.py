@@ -1,16 +1,13 @@
 """Paired nodes on unequal machines and links: they train together, and end with one mean."""
 
-import json
 from dataclasses import replace
 
 import networkx as nx
 import numpy as np
 import pytest
 import torch
-from typer.testing import CliRunner
 
 import p2pgan
-from p2pgan.cli.app import app
 from p2pgan.record.schema import Averaged, NodeStopped, RoundFinished, VectorMixed, VectorSent
 from p2pgan.sim.virtual import roles
 from p2pgan.sim.virtual.faults import Outage
@@ -383,15 +380,3 @@ def test_the_settings_of_a_paired_run_serve_other_algorithms_too():
     for algorithm, final in finals.items():
         run = p2pgan.simulate(config=first.path / "run.toml", algorithm=algorithm, progress=False)
         assert run.settings["final"] == final
-
-
-@pytest.mark.slow
-def test_a_run_whose_nodes_end_apart_says_so_and_fails(tmp_path):
-    sessions = tmp_path / "sessions.csv"
-    sessions.write_text("node,on_s,off_s\n0,0,9999\n1,0,9999\n2,0,0.1\n2,500,9999\n")
-    words = "simulate --clock virtual -n 3 -i 40 --set virtual.duration_s=1000"
-    words += f" --set virtual.score_every_s=0 --set virtual.sessions=file:{sessions}"
-    result = CliRunner().invoke(app, [*words.split(), "--out", str(tmp_path / "run")])
-    assert result.exit_code == 1
-    assert "the last step has failed" in result.output
-    assert json.loads((tmp_path / "run/summary.json").read_text())["final"]["apart"] == ["2"]

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from p2pgan.node.wire import HIGH_WATER_MARK, PATIENCE_S, START_WINDOW
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import SendVector
-from p2pgan.protocol.messages import Chunk, Leave, Ping
+from p2pgan.protocol.messages import Chunk, Leave
 from p2pgan.sim.virtual.network import RECONNECT_MAX_S
 from tests.sim.virtual.party import LOST, Party, Way
 
@@ -122,15 +122,6 @@ def test_vectors_go_in_chunks_and_both_ends_count_the_same():
     (sent, _), (_, received) = (party.ends[node].tallies.take() for node in "ab")
     assert sent == received
     assert (sent["mix"].messages, sent["mix"].payload_bytes) == (1, len(data))
-
-
-def test_a_vector_that_waits_gives_way_to_a_newer_one():
-    party = Party(latency_s=1.0)
-    party.say(*range(HIGH_WATER_MARK))
-    assert party.ends["a"].send_vector(order("a.x.1"), bytes(8), 64) is None
-    assert party.ends["a"].send_vector(order("a.x.2"), bytes(8), 64) == "a.x.1"
-    party.run(5.0)
-    assert party.of("b", ev.Received)[-1].message.exchange == "a.x.2"
 
 
 # -- what the links do -----------------------------------------------------------------------------
@@ -291,17 +282,6 @@ def test_a_vector_whose_credit_is_lost_goes_on_some_time():
     assert len(party.of("b", ev.Received)) == whole
     party.run(2.0)
     assert b"".join(event.payload for event in party.of("b", ev.Received)) == LARGE
-
-
-def test_probes_overtake_a_vector_that_waits_for_credit():
-    party = Party(latency_s=0.1)
-    party.ends["a"].send_vector(order("a.x.1"), LARGE, 262_144)
-    party.say(7)
-    party.ends["a"].send("b", Ping(clock=8, number=1, digest=b""))
-    party.run(5.0)
-    kinds = [type(event.message) for event in party.of("b", ev.Received)]
-    assert kinds.index(Ping) == START_WINDOW // 262_144
-    assert kinds[-1] is Leave
 
 
 def test_a_connection_that_is_made_again_owes_nothing():

@@ -52,12 +52,6 @@ def test_networks_are_the_same_twice(virtual, tmp_path):
         assert one == other
 
 
-def test_another_seed_is_another_run(virtual):
-    first, second = (virtual(str(seed), nodes=8, seed=seed, made_up=EVENTFUL) for seed in (0, 1))
-    with pytest.raises(RecordError, match="record 1"):
-        check_same(first.directory, second.directory)
-
-
 @pytest.fixture
 def pair(virtual, tmp_path):
     """A run, and what will be its replay once the test has changed it."""

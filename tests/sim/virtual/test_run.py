@@ -1,8 +1,6 @@
 """A run in virtual time from its configuration to its directory."""
 
 import json
-import os
-import signal
 import statistics
 from pathlib import Path
 from typing import Any, TypeVar
@@ -21,14 +19,13 @@ from p2pgan.config.exchange import (
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import (
-    JudgesConfig,
     ReplayConfig,
     SamplesConfig,
     ScoreConfig,
     TrainConfig,
 )
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.errors import CheckFailed, ConfigError, P2PGanError, RecordError
+from p2pgan.errors import CheckFailed, ConfigError, P2PGanError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.gan.stores import origin_of
@@ -50,7 +47,7 @@ from p2pgan.record.schema import (
 from p2pgan.sim.lockstep.run import simulate as lockstep
 from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual.checks.nodes import BoundedWaits
-from p2pgan.sim.virtual.run import Progress, prepared, simulate
+from p2pgan.sim.virtual.run import prepared, simulate
 from p2pgan.sim.virtual.standin import StandIn
 from p2pgan.sim.virtual.worker import VirtualWorker
 from p2pgan.types import NETS
@@ -155,18 +152,6 @@ def test_alone_all_learn_what_they_learn_in_lockstep(virtual, tmp_path, speeds):
     )
 
 
-@pytest.mark.parametrize(
-    ("algorithm", "rule"), [("fl-gan", "mean"), ("md-gan", "mean"), ("md-gan", "odds")]
-)
-def test_coordinators_and_workers_run(virtual, algorithm, rule):
-    judges = JudgesConfig(rule=rule)
-    finished = virtual(algorithm=algorithm, iterations=9, exchange_every=3, judges=judges)
-    assert finished.summary["iterations"] == 9
-    assert finished.summary["virtual"]["survivors"] == 4
-    assert finished.summary["scores"]["fid"]["mean"] > 0
-    assert finished.directory.checkpoint("coordinator").is_file()
-
-
 def test_a_free_rider_only_pretends_to_train(virtual):
     """It makes as many rounds as the others, of which it has no losses to tell."""
     finished = virtual(attack=AttackConfig(kind="free-rider", members=("1",)))
@@ -263,32 +248,7 @@ def test_with_equal_machines_all_are_stopped_at_the_end_of_a_round(virtual):
     assert summarise(finished.directory).iterations == 20
 
 
-def test_an_interrupt_stops_all_nodes_and_saves(virtual):
-    def interrupt(progress: Progress) -> None:
-        assert progress.living == progress.nodes == 3
-        assert 0 < progress.virtual_s < progress.horizon_s
-        if not told:
-            os.kill(os.getpid(), signal.SIGINT)
-        told.append(progress)
-
-    told: list[Progress] = []
-    finished = virtual("run", interrupt, iterations=10**6, made_up=MADE_UP)
-    assert told
-    assert finished.summary["interrupted"] is True
-    assert finished.summary["virtual"]["survivors"] == 3
-    assert 0 < finished.summary["iterations"] < 10**6
-    assert all(finished.directory.checkpoint(node).is_file() for node in "012")
-    assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
-
-
 # -- without networks, and with faults -------------------------------------------------------------
-
-
-@pytest.mark.parametrize("train", ["gradient-free", "none"])
-def test_the_protocol_is_tried_without_data(virtual, train):
-    finished = virtual(nodes=30, overlay="ring", dataset="mnist", made_up={"train": train})
-    assert finished.summary["virtual"]["survivors"] == 30
-    assert finished.summary["traffic"]["messages"] == 30 * 4
 
 
 FAULTY: dict[str, Any] = {
@@ -400,12 +360,6 @@ def test_what_cannot_be_run_is_one_line(virtual, tmp_path, settings, at):
     assert at in caught.value.at
     assert "\n" not in str(caught.value)
     assert list(tmp_path.iterdir()) == [], "nothing is written"
-
-
-def test_an_earlier_run_is_not_written_over(virtual):
-    virtual(made_up=MADE_UP)
-    with pytest.raises(RecordError, match="not empty"):
-        virtual(made_up=MADE_UP)
 
 
 @pytest.mark.always

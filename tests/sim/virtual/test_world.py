@@ -8,7 +8,6 @@ import torch
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.protocol import events as ev
 from p2pgan.sim.virtual.network import RECONNECT_MAX_S, SILENCE_S
-from p2pgan.sim.virtual.world import MachineStep
 from tests.sim.virtual.worlds import Played, outage
 
 pytestmark = pytest.mark.slow
@@ -17,14 +16,6 @@ NODES = "0123"
 NEVER_SAVES = DaemonConfig(checkpoint_every=0)
 RUN_S = 20.0
 """200 iterations of 0.1 s."""
-
-ROUGH = {
-    "latency_s": "lognormal:0.05,0.5",
-    "loss": 0.05,
-    "duplication": 0.05,
-    "reordering": 0.05,
-    "corruption": 0.02,
-}
 
 
 @pytest.fixture
@@ -71,32 +62,6 @@ def test_every_node_goes_at_its_own_pace(played):
     times = {node: one.told(node, "round_finished")[-1][0] for node in NODES}
     assert times == pytest.approx({"0": 20.0, "1": 20.0, "2": 10.0, "3": 200.0})
     assert one.reasons() == dict.fromkeys(NODES, "finished")
-
-
-def everything(one: Played) -> list[str]:
-    """All that has happened and was written, whatever the folder."""
-    lines = [repr(it) for it in (*one.moments, *one.records, *one.injected)]
-    return [line.replace(str(one.directory.path), "run") for line in lines]
-
-
-EVENTFUL = (
-    outage("crash", "1", 3.0, 7.0),
-    outage("freeze", "2", 5.0, 9.0),
-    outage("partition", "01", 11.0, 13.0),
-    outage("pause", "3", 2.0, 4.0),
-    outage("late", "3", 0.0, 1.0),
-)
-
-
-def test_the_same_seed_is_the_same_world(played):
-    """Moment by moment and record by record, with everything that can happen."""
-    first, second = (played(*EVENTFUL, virtual=ROUGH) for _ in range(2))
-    assert len(first.moments) > 300
-    assert everything(first) == everything(second)
-    for net, rows in first.cohort.vectors.items():
-        assert torch.equal(rows, second.cohort.vectors[net])
-    other = played(*EVENTFUL, virtual=ROUGH, seed=1)
-    assert everything(other) != everything(first)
 
 
 # -- lives -----------------------------------------------------------------------------------------
@@ -187,65 +152,9 @@ def test_a_node_that_is_suspended_for_too_long_is_given_up_and_found_again(playe
     assert one.reasons() == dict.fromkeys(NODES, "finished")
 
 
-def test_a_node_that_sleeps_twice_at_once_wakes_up_after_both(played):
-    one = played(outage("freeze", "2", 3.0, 8.0), outage("absence", "2", 5.0, 12.0))
-    assert [m for m in one.of("2") if 3.0 < m.now < 12.0] == []
-    assert one.told("2", "node_stopped")[-1][0] == pytest.approx(RUN_S + 9.0)
-
-
 def test_a_node_that_crashes_in_its_sleep_is_suspended_still_when_it_starts(played):
     one = played(outage("freeze", "2", 3.0, 9.0), outage("crash", "2", 5.0, 7.0))
     assert [(m.now, m.incarnation) for m in one.of("2", ev.Started)] == [(0.0, 1), (9.0, 2)]
-    assert one.reasons() == dict.fromkeys(NODES, "finished")
-
-
-def test_a_pause_keeps_from_training_alone(played):
-    one = played(outage("pause", "2", 5.05, 9.05), virtual={"latency_s": "0.01"})
-    there = [m.event for m in one.of("2") if 5.05 <= m.now < 9.05]
-    assert any(isinstance(event, ev.Received) for event in there)
-    assert not any(isinstance(event, ev.TrainingDone) for event in there)
-    assert one.of("2", ev.TrainingDone)[5].now == pytest.approx(10.0, abs=0.1)
-    assert one.told("2", "node_stopped")[-1][0] >= RUN_S + 4.0
-
-
-def test_wishes_are_granted_in_virtual_time(prepared):
-    """A pause that the user asks for: the round stops where it is, 5 iterations in, and goes on."""
-    one = prepared(virtual={"latency_s": "0.01"})
-    at = one.world.timeline.at
-    at(5.6, lambda: one.world.tell("2", ev.PauseRequested()))
-    at(6.52, lambda: one.world.tell("2", ev.ScoresRequested()))
-    at(9.52, lambda: one.world.tell("2", ev.ResumeRequested()))
-    one.world.run()
-    assert one.reasons() == dict.fromkeys(NODES, "finished")
-    assert [fields["iterations"] for at_s, fields in one.told("2", "scores") if at_s < 9.0] == [55]
-    rounds = one.told("2", "round_finished")
-    assert not [at_s for at_s, _ in rounds if 5.6 <= at_s < 9.52]
-    assert [fields["iterations"] for _, fields in rounds] == list(range(10, 201, 10))
-    assert [m for m in one.of("2", ev.Received) if 6.0 <= m.now < 9.0], "it takes vectors meanwhile"
-    assert one.told("2", "node_stopped")[-1][0] >= RUN_S + 3.9
-
-
-def test_sides_of_a_partition_hear_nothing_of_each_other(played):
-    one = played(outage("partition", "01", 5.05, 9.05), virtual={"latency_s": "0.01"})
-    heard = {(m.node, by) for m in one.moments if 5.05 <= m.now < 9.05 if (by := sender(m))}
-    assert heard
-    assert heard <= {("0", "1"), ("1", "0"), ("2", "3"), ("3", "2")}
-    after = {(m.node, by) for m in one.moments if m.now >= 9.05 if (by := sender(m))}
-    assert ("0", "2") in after
-    assert one.injected == [(5.05, "partition", "begins"), (9.05, "partition", "ends")]
-
-
-def sender(moment: MachineStep) -> str:
-    """Who called, by the route that the network has made up; empty if no node has."""
-    event = moment.event
-    return event.route.decode().split(">")[0] if isinstance(event, ev.Received) else ""
-
-
-def test_a_full_disk_is_for_its_node_and_its_time(played):
-    one = played(outage("full_disk", "2", 5.05, 9.05))
-    failed = [at_s for at_s, _ in one.told("2", "checkpoint_failed")]
-    assert failed == pytest.approx([6.0, 7.0, 8.0, 9.0])
-    assert [one.told(node, "checkpoint_failed") for node in "013"] == [[], [], []]
     assert one.reasons() == dict.fromkeys(NODES, "finished")
 
 

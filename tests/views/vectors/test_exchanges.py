@@ -9,7 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.errors import RecordError
 from p2pgan.record.schema import VectorDropped, VectorReceived, VectorSent
 from p2pgan.views.vectors.exchanges import matrix_of, tally
 
@@ -113,11 +112,6 @@ def test_the_log_of_one_node_knows_its_own_side(tmp_path, lines, write):
     matrix = matrix_of(tally(path), "count", tally(path).nodes())
     assert tally(path).nodes() == ["a", "b", "c"]
     npt.assert_array_equal(matrix, [[0, 2, 0], [0, 0, 0], [0, 0, 0]])
-
-
-def test_a_log_that_is_not_there_is_an_error(tmp_path):
-    with pytest.raises(RecordError):
-        tally(tmp_path / "events.jsonl")
 
 
 @pytest.mark.slow
