@@ -111,6 +111,7 @@ def test_the_stand_in_finds_a_planted_fault(name):
     [(name, "lockstep") for name in ALGORITHMS]
     + [(name, "virtual") for name in ALGORITHMS if name not in ("centralised", "gossip-feedback")],
 )
+@pytest.mark.thinned
 def test_every_algorithm_trains(gpu, name, clock):
     run = p2pgan.simulate(algorithm=name, clock=clock, **SMALL)
     assert gpu.waits

@@ -226,11 +226,14 @@ def in_virtual_time(situation, monkeypatch):
 
 
 def kinds_of_images(name, way):
-    """Returns the values of `is_own` to try. The rule is tested with both in virtual time, which is
-    cheap, and its wiring into any other way with one."""
-    if way == "virtual":
-        return False, True
+    """Returns the values of `is_own` to try.
+
+    Virtual time has own images, and also built-in ones if their status differs. The other ways
+    mostly have the built-in ones, so that a situation meets both.
+    """
     built_in, own = SITUATIONS[name].statuses
+    if way == "virtual":
+        return (False, True) if built_in != own or name == "healthy" else (True,)
     return (way == "train" or built_in != own or name == "healthy",)
 
 

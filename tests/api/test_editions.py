@@ -74,6 +74,7 @@ def begun(*settings, said=None, file="group.json", resume=False, run=RUN):
 
 
 @pytest.mark.parametrize("seed", range(10))
+@pytest.mark.thinned
 def test_a_groups_life_keeps_its_rules(seed):
     assert live(seed)
 
@@ -174,6 +175,7 @@ AROUND = ("{}", '"{}"', "“{}”", "„{}“", "«{}»", "'{}',", "`{}`.", "**{
 
 
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.thinned
 def test_a_line_survives_mail_and_chat(seed):
     rng, path = np.random.default_rng(seed), Path("pasted.txt")
     for name in ("north", "St. Mary", "3", "3rd-floor", "o", "Zürich (old)", "東京"):

@@ -89,6 +89,7 @@ def test_a_name_that_the_list_would_misread_makes_no_key(name):
 
 
 @pytest.mark.parametrize("seed", range(20))
+@pytest.mark.thinned
 def test_a_line_with_any_changed_letter_of_its_key_is_refused(seed):
     rng, key = np.random.default_rng(seed), create(Path("k"), "a").public
     line, path = site_line("St. Mary", "tcp://[fd00::3]:5550", key), Path("one.txt")

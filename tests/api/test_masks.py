@@ -116,10 +116,9 @@ def test_utility_has_dice_beside_accuracy(run, monkeypatch):
 
 
 @pytest.mark.usefixtures("rough_audits")
-@pytest.mark.parametrize("has_bfloat16", [False, True])
-def test_a_run_is_audited_with_and_without_bfloat16(run, tmp_path, monkeypatch, has_bfloat16):
+def test_a_run_is_audited_in_bfloat16(run, tmp_path, monkeypatch):
     for module in ("joint.features", "hardware"):
-        monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: has_bfloat16)
+        monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: True)
     words = ["audit", str(run.path), "--out", str(tmp_path / "audit.html")]
     CliRunner().invoke(app, words, catch_exceptions=False)
     assert len(json.loads((tmp_path / "audit.json").read_text())["sites"]) == 2

@@ -57,6 +57,7 @@ class BegunError(Exception):
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.sampled
 def test_config_shows_what_would_run(way, seed, tmp_path, monkeypatch):
     rng = np.random.default_rng([seed, len(way)])
     chosen = {"algorithm": "gossip", "nodes": 3}

@@ -64,6 +64,7 @@ def assert_fits(name, kind):
 @pytest.mark.parametrize("kind", FOLDERS)
 @pytest.mark.parametrize("algorithm", [None, *ALGORITHMS])
 @pytest.mark.parametrize("way", ["all nodes", "daemon"])
+@pytest.mark.thinned
 def test_the_model_fits_the_images(sites, way, algorithm, kind):
     sources = Sources({"algorithm": algorithm})
     if way == "all nodes":

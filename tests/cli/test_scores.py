@@ -29,6 +29,7 @@ def said(*words):
 
 @pytest.mark.parametrize("algorithm", ["gossip", "fl-gan"])
 @pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.thinned
 def test_one_generator_gets_one_score_with_its_interval(tmp_path, shell, algorithm):
     out = tmp_path / "run"
     text = said(*SHELLS[shell], "-n", 3, "--algorithm", algorithm, *SHORT, "--out", out)

@@ -77,6 +77,7 @@ def planned(tmp_path, settings, *, algorithms=("gossip",), nodes=(4,), vary=None
 
 @pytest.mark.filterwarnings("ignore::UserWarning")
 @pytest.mark.parametrize("clock", ["lockstep", "virtual"])
+@pytest.mark.slow
 def test_a_planned_run_has_the_settings_of_its_simulation(tmp_path, clock):
     refused, applied = set(), set()
     for key, value in changes():

@@ -43,6 +43,7 @@ def rng():
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("layout", LAYOUTS)
+@pytest.mark.thinned
 def test_every_layout_gives_the_same_images_classes_and_split(root, layout, seed):
     items = items_of(np.random.default_rng(seed))
     path = LAYOUTS[layout](root, items) or root
@@ -94,6 +95,7 @@ def test_a_private_run_reads_every_layout_alike_or_names_a_setting(root, rng, la
     ],
 )
 @pytest.mark.parametrize("form", ["{}", "all/{}", "train/{} test/{}", "{}/train {}/val"])
+@pytest.mark.thinned
 def test_classes_may_be_named_like_splits_and_masks(root, rng, names, form):
     folders = [one.format(name) for name in names.split() for one in form.split()]
     for settings in (CONDITIONAL, {"classes": names.split()}):

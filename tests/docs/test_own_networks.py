@@ -38,6 +38,7 @@ def simulate(options=""):
         "--set codec.format=int8 --set codec.factored=true --set exchange.moments=travel",
     ],
 )
+@pytest.mark.thinned
 def test_every_algorithm_trains_them(options):
     assert simulate(options)["scores"]["fid"]["mean"] > 0
 

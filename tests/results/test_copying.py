@@ -72,6 +72,7 @@ def site(kind, rng, training, held_out):
 
 @pytest.mark.parametrize(("training", "held_out"), [(40, 5), (600, 70)])
 @pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.sampled
 def test_an_honest_generator_passes_and_most_of_its_samples_do(kind, training, held_out):
     rng = np.random.default_rng(training)
     data, samples = site(kind, rng, training, held_out), drawn(kind, rng, 300)
@@ -82,6 +83,7 @@ def test_an_honest_generator_passes_and_most_of_its_samples_do(kind, training, h
 
 @pytest.mark.parametrize(("share", "training", "held_out"), [(0.05, 300, 40), (0.7, 24, 3)])
 @pytest.mark.parametrize("kind", [kind for kind in KINDS if kind.startswith(("some", "tex"))])
+@pytest.mark.sampled
 def test_copies_are_found_among_the_same_images(kind, share, training, held_out):
     rng = np.random.default_rng(training)
     data, samples = site(kind, rng, training, held_out), drawn(kind, rng, 300)

@@ -64,6 +64,7 @@ def test_until_then_nodes_train_as_if_alone_and_then_not(simulated):
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "gossip-swap", "fl-gan"])
+@pytest.mark.thinned
 def test_replay_begins_after_the_first_exchange(simulated, algorithm):
     def ends(iterations: int, share: float) -> torch.Tensor:
         settings = {"algorithm": algorithm, "iterations": iterations, "exchange_every": 5}

@@ -29,6 +29,7 @@ def simulated(out, clock, **settings):
 
 
 @pytest.mark.parametrize("apart", [False, True])
+@pytest.mark.sampled
 def test_the_plain_mean_is_gossip(tmp_path, clock, apart):
     theirs = simulated(tmp_path / "a", clock, algorithm="gossip-ind" if apart else "gossip")
     ours = simulated(tmp_path / "b", clock, algorithm=p2pgan.Algorithm(mix=plain, apart=apart))
@@ -37,6 +38,7 @@ def test_the_plain_mean_is_gossip(tmp_path, clock, apart):
 
 
 @pytest.mark.parametrize("hooks", [{"mix": plain}, {"draw": in_turn}], ids=["mix", "draw"])
+@pytest.mark.sampled
 def test_a_rule_keeps_the_guard_and_the_last_mean(tmp_path, clock, hooks):
     attack = {"kind": "sign-flip", "members": ["2"]}
     settings = {"attack": attack, "overlay": "complete", "iterations": 100, "exchange_every": 5}
@@ -81,6 +83,7 @@ def test_both_hooks_share_a_memory_and_see_layers_losses_and_merits(tmp_path, cl
 
 
 @pytest.mark.parametrize("name", ["by_merit", "base_layers", "by_age"])
+@pytest.mark.sampled
 def test_the_examples_end_with_one_generator(tmp_path, clock, name):
     file = RULES / f"{name}.py"
     outcome = simulated(tmp_path, clock, algorithm=f"{file}:{name}")["outcome"]

@@ -26,6 +26,7 @@ def outcome_of(out, **settings):
 
 @pytest.mark.parametrize("algorithm", ["gosgd", "push-sum", "ad-psgd"])
 @pytest.mark.thinned
+@pytest.mark.sampled
 def test_a_published_algorithm_merges_as_ever_and_fails(tmp_path, clock, algorithm):
     settings = {"algorithm": algorithm, "clock": clock, "attack": NOISY}
     outcome, problems = outcome_of(tmp_path / "watched", **settings)
@@ -36,6 +37,7 @@ def test_a_published_algorithm_merges_as_ever_and_fails(tmp_path, clock, algorit
 
 
 @pytest.mark.parametrize("kind", ["noise", "sign-flip"])
+@pytest.mark.sampled
 def test_gossip_that_pushes_leaves_a_broken_node_out_until_the_end(tmp_path, clock, kind):
     settings = {"clock": clock, "exchange": {"draw": "push"}, "attack": NOISY | {"kind": kind}}
     outcome, problems = outcome_of(tmp_path, **settings)
@@ -47,6 +49,7 @@ def test_gossip_that_pushes_leaves_a_broken_node_out_until_the_end(tmp_path, clo
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.thinned
+@pytest.mark.sampled
 def test_honest_nodes_with_unlike_images_are_not_named(tmp_path, clock, seed):
     algorithm = ["gosgd", "gossipgrad", "ad-psgd"][seed]
     settings = {"partition": "by-class:3", "overlay": "ring", "seed": seed}

@@ -157,6 +157,7 @@ MEANS = {
 
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("name", MEANS)
+@pytest.mark.thinned
 def test_weighted_means(clock, steps, name, seed):
     run = simulate(seed, clock, nodes=4, **MEANS[name])
     mixed = check(run, clock, steps, dict.fromkeys("GD", weighted))

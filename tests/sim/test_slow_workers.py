@@ -226,6 +226,7 @@ def test_a_run_with_faults_ends_and_accounts_for_every_vector(tmp_path, seed):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mbps", [2, 1, 0.7, 0.6, 0.4])
+@pytest.mark.thinned
 def test_with_minutes_a_worker_on_a_middling_link_does_a_fair_part(tmp_path, mbps):
     played = Played(tmp_path, [1, 1], [1000, mbps], algorithm="fl-gan", minutes=2)
     assert played.made["0"] >= 100

@@ -78,6 +78,7 @@ def saved(finished: Finished, node: int) -> dict[str, Tensor]:
     [("gossip", 0.0), ("gossip-ind", 0.0), ("ad-psgd", 0.0), ("fl-gan", 0.0), ("gossip", 0.2)],
 )
 @pytest.mark.parametrize("engine", ["blocks", "pool", "ranks"])
+@pytest.mark.thinned
 def test_it_is_one_node_after_the_other(simulated, room, monkeypatch, algorithm, proximal, engine):
     train = TrainConfig(tracking=not proximal, proximal=proximal)
     settings = {**SETTINGS, "algorithm": algorithm, "train": train}

@@ -27,6 +27,7 @@ print([name for name in sys.modules if name.startswith(("zmq", "p2pgan.daemon"))
 """
 
 
+@pytest.mark.slow
 def test_a_simulation_imports_no_daemon(tmp_path):
     command = [sys.executable, "-c", SIMULATION]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)

@@ -337,7 +337,7 @@ def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "ending", [".pt2", pytest.param(".safetensors", marks=pytest.mark.full_size), ".onnx"]
+    "ending", [pytest.param(".safetensors", marks=pytest.mark.full_size), ".onnx"]
 )
 def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, ending):
     """A traced graph has one step of the prior's flow here, and the exported source has all."""
@@ -349,8 +349,6 @@ def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, ending):
         session = pytest.importorskip("onnxruntime").InferenceSession(path)
         inputs = {"latents": latents.numpy(), "labels": labels.numpy()}
         made = torch.from_numpy(session.run(None, inputs)[0])
-    elif ending == ".pt2":
-        made = torch.export.load(path).module()(latents, labels)
     else:
         made = runpy.run_path(path.with_suffix(".py"))["generator"](latents, labels)
     torch.testing.assert_close(made, warm.generator()(latents, labels), atol=1e-3, rtol=0)

@@ -127,6 +127,7 @@ def run_with(engine: str, simulated: Simulate, room: RoomOf, **settings: Any) ->
 
 @pytest.mark.parametrize("engine", ["alone", "pool", "ranks"])
 @pytest.mark.parametrize("case", CASES, ids=str)
+@pytest.mark.thinned
 def test_the_engine_is_one_worker_after_the_other(simulated, room, monkeypatch, case, engine):
     if engine == "pool":
         if not sys.platform.startswith("linux"):

@@ -192,6 +192,7 @@ def replayed(finished: Finished, nodes: int) -> np.ndarray:
 
 @pytest.mark.parametrize("algorithm", ["gosgd", "push-sum"])
 @pytest.mark.parametrize("fanout", [1, 2])
+@pytest.mark.thinned
 def test_weights_travel_in_lockstep(simulated, algorithm, fanout):
     exchange = ExchangeConfig(fanout=fanout, probability=0.8)
     finished = simulated(algorithm=algorithm, nodes=5, iterations=80, exchange=exchange)

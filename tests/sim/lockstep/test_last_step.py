@@ -58,6 +58,7 @@ def vectors(finished: Finished, node: int) -> dict[str, torch.Tensor]:
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "standalone"])
 @pytest.mark.parametrize("draw", ["permutation", "push"])
+@pytest.mark.thinned
 def test_all_hold_one_pair_of_the_training(simulated, algorithm, draw):
     exchange = ExchangeConfig(draw=draw)  # type: ignore[arg-type]
     settings: dict[str, Any] = {"algorithm": algorithm, "exchange": exchange, "nodes": 4}

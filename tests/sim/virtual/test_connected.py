@@ -29,6 +29,7 @@ def result(finished):
 
 
 @pytest.mark.parametrize(("settings", "made_up"), RUNS.values(), ids=RUNS)
+@pytest.mark.sampled
 def test_the_networks_are_those_of_nodes_that_shake_hands(virtual, monkeypatch, settings, made_up):
     made_up = {"train": "gradient-free", **made_up}
     usual = virtual("usual", nodes=7, made_up=made_up, **settings)
@@ -39,6 +40,7 @@ def test_the_networks_are_those_of_nodes_that_shake_hands(virtual, monkeypatch, 
     assert "is_connected" in connected.directory.events.read_text()
 
 
+@pytest.mark.slow
 def test_the_events_of_a_complete_overlay_grow_with_its_nodes(virtual):
     runs = [virtual(str(n), nodes=n, made_up={"train": "none"}) for n in (40, 120)]
     few, many = (run.summary["virtual"]["events"] for run in runs)

@@ -248,6 +248,7 @@ def test_a_slow_pusher_counts_only_what_fits_and_warns_if_it_sent_nothing(speed)
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["crash", "freeze"])
 @pytest.mark.parametrize(("from_s", "to_s"), [(70, 92), (55, 92), (20, 60), (3, 85)])
+@pytest.mark.thinned
 def test_one_outage_is_warned_of_only_if_it_took_most_of_the_run(kind, from_s, to_s):
     away = outage(kind, from_s, to_s)
     played = play(four(), {}, away, daemon={"checkpoint_every": 3}, minutes=1.5)

@@ -79,6 +79,7 @@ def merged_rounds(played):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
+@pytest.mark.thinned
 def test_shares_are_true_and_follow_merged_work_despite_absences_losses_and_lies(
     lying, published, seed
 ):
@@ -158,6 +159,7 @@ def trained(tmp_path, **given):
     ],
 )
 @pytest.mark.filterwarnings("ignore:the networks of `3` were out of line")
+@pytest.mark.thinned
 def test_a_broken_node_is_named_and_left_out(tmp_path, clock, kind, overlay, algorithm):
     attack = {"kind": kind, "members": ["3"]}
     _, logged = trained(tmp_path, clock=clock, overlay=overlay, algorithm=algorithm, attack=attack)

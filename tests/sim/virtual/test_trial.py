@@ -54,6 +54,7 @@ def test_no_check_fails(seed):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sorted({*SEEDS_OF_MANY} - {8}))  # it takes longer than all others
+@pytest.mark.thinned
 def test_no_check_fails_among_many(seed):
     """Hubs have more connections here, and queues more to hold."""
     assert trial(seed).events > 0
@@ -61,6 +62,7 @@ def test_no_check_fails_among_many(seed):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", WATCHED_SEEDS)
+@pytest.mark.thinned
 def test_no_check_fails_with_failure_detection(seed):
     assert clean_trial(seed, watched=True).events > 0
 
