@@ -14,15 +14,14 @@ from torch.nn.functional import binary_cross_entropy_with_logits, logsigmoid
 from p2pgan.config.exchange import SplitConfig as Split
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig as Train
-from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.models import model
 from p2pgan.mixing.coordinator import first_places, moved
 from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.record import schema
-from p2pgan.record.reader import read
 from p2pgan.seeds import stream
 from p2pgan.sim.output import Finished
+from tests.sim.finished import assert_near, bodies, saved, saved_workers
 
 pytestmark = pytest.mark.slow
 
@@ -33,22 +32,6 @@ COORDINATOR = "coordinator"
 PAIR = model("mlp-digits")
 THETA = PAIR.discriminator.size
 B = PAIR.batch_size
-
-
-def bodies(finished: Finished, kind: type[Any]) -> list[tuple[str, Any]]:
-    """Node and body of every record of a kind."""
-    records = read(finished.directory.events)
-    return [(record.node, record.body) for record in records if type(record.body) is kind]
-
-
-def saved(finished: Finished, node: str) -> Checkpoint:
-    return load(finished.directory.checkpoint(node), PAIR)
-
-
-def saved_workers(finished: Finished) -> list[str]:
-    """Workers with a discriminator at the end."""
-    folders = (finished.directory.path / "nodes").iterdir()
-    return sorted(folder.name for folder in folders if folder.name != COORDINATOR)
 
 
 def plain(*widths: int, last: list[nn.Module]) -> nn.Sequential:
@@ -153,13 +136,6 @@ class Textbook:
     def _adam(self, module: nn.Module) -> torch.optim.Adam:
         betas = (self.config.train.beta1, self.config.train.beta2)
         return torch.optim.Adam(module.parameters(), PAIR.learning_rate, betas, foreach=False)
-
-
-def assert_near(got_P: Tensor, wanted_P: Tensor) -> None:
-    """Float32 against float64: to 1e-5, but for a few values with hardly a gradient."""
-    difference_P = (got_P.double() - wanted_P).abs()
-    assert (difference_P > 1e-5).double().mean() < 1e-3
-    assert difference_P.max() < 1e-3
 
 
 def check_textbook(split: Simulate, **settings: Any) -> Textbook:

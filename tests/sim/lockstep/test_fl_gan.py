@@ -20,13 +20,13 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
-from p2pgan.record.reader import read
 from p2pgan.record.schema import NodeStopped, RoundFinished, Scores, VectorMixed
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.fl_gan import Federation
 from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
 from p2pgan.types import NETS, Net
+from tests.sim.finished import bodies
 from tests.sim.lockstep.untrained import all_nodes, levels, shift, small_plan, zeros
 
 pytestmark = pytest.mark.slow
@@ -110,11 +110,6 @@ def by_hand(case: Case) -> dict[Net, np.ndarray]:
 def saved(finished: Finished, node: int) -> dict[Net, Tensor]:
     vectors = load(finished.directory.checkpoint(str(node)), PAIR).vectors
     return {net: vectors[net] for net in NETS}
-
-
-def bodies(finished: Finished, kind: type[Any]) -> list[tuple[str, Any]]:
-    records = read(finished.directory.events)
-    return [(record.node, record.body) for record in records if type(record.body) is kind]
 
 
 def run_with(engine: str, simulated: Simulate, room: RoomOf, **settings: Any) -> Finished:

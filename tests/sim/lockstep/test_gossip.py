@@ -12,7 +12,6 @@ import torch
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import SamplesConfig, ScoreConfig
-from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
@@ -28,6 +27,7 @@ from p2pgan.record.schema import (
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
+from tests.sim.finished import bodies, vectors
 from tests.sim.lockstep.untrained import Drifting, drifted, engine, levels
 
 pytestmark = pytest.mark.slow
@@ -43,17 +43,6 @@ SETTINGS: dict[str, Any] = {
 
 PAIR = model("mlp-digits")
 SIZE_BYTES = {net: 4 * PAIR.networks[net].size for net in NETS}
-
-
-def bodies(finished: Finished, kind: type[Any]) -> list[tuple[str, Any]]:
-    """Node and body of every record of a kind."""
-    records = read(finished.directory.events)
-    return [(record.node, record.body) for record in records if type(record.body) is kind]
-
-
-def vectors(finished: Finished, node: int) -> dict[str, torch.Tensor]:
-    saved = load(finished.directory.checkpoint(str(node)), PAIR).vectors
-    return {str(net): saved[net] for net in NETS}
 
 
 def test_two_gossiping_nodes_that_must_exchange_are_fl_gan(simulated):

@@ -14,7 +14,6 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.mixing.last_step import JUDGING_ROUNDS, WORST, Book, Schedule
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.record.reader import read
 from p2pgan.record.schema import (
     Agreed,
     Scores,
@@ -27,10 +26,10 @@ from p2pgan.record.schema import (
 from p2pgan.sim.lockstep.exchange import ExchangeLog
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.last_step import Election, MeanTree
-from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
 from p2pgan.views.summary import summarise
 from p2pgan.views.terminal.overview import summary_text
+from tests.sim.finished import bodies, vectors
 from tests.sim.lockstep.untrained import all_nodes, drifted, levels
 
 pytestmark = pytest.mark.slow
@@ -44,16 +43,6 @@ EMA = TrainConfig(ema=0.9)
 def simulated(simulated):
     """Four short rounds: a last step only needs nodes that differ."""
     return partial(simulated, iterations=8, exchange_every=2)
-
-
-def bodies(finished: Finished, kind: type[Any]) -> list[tuple[str, Any]]:
-    records = read(finished.directory.events)
-    return [(record.node, record.body) for record in records if type(record.body) is kind]
-
-
-def vectors(finished: Finished, node: int) -> dict[str, torch.Tensor]:
-    saved = load(finished.directory.checkpoint(str(node)), PAIR).vectors
-    return {str(net): saved[net] for net in NETS}
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "standalone"])

@@ -11,14 +11,13 @@ from typing import Any
 
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.config.exchange import CoordinatorConfig
 from p2pgan.config.exchange import SplitConfig as Split
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, JudgesConfig, ScoreConfig
 from p2pgan.config.training import TrainConfig as Train
-from p2pgan.gan.checkpoint import Checkpoint, load
+from p2pgan.gan.checkpoint import load
 from p2pgan.gan.layers import Linear
 from p2pgan.gan.md_gan import kept_values
 from p2pgan.gan.model import Network
@@ -31,6 +30,7 @@ from p2pgan.record.reader import read
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 from p2pgan.sim.output import Finished
 from p2pgan.types import COORDINATOR
+from tests.sim.finished import assert_near, bodies, saved, saved_workers
 from tests.sim.lockstep.untrained import engine
 
 pytestmark = pytest.mark.slow
@@ -40,29 +40,6 @@ PAIR = model("mlp-digits")
 THETA = PAIR.discriminator.size
 B, D = PAIR.batch_size, 64
 """Images of a batch, values of an image."""
-
-
-def bodies(finished: Finished, kind: type[Any]) -> list[tuple[str, Any]]:
-    """Node and body of every record of a kind."""
-    records = read(finished.directory.events)
-    return [(record.node, record.body) for record in records if type(record.body) is kind]
-
-
-def saved(finished: Finished, node: str) -> Checkpoint:
-    return load(finished.directory.checkpoint(node), PAIR)
-
-
-def saved_workers(finished: Finished) -> list[str]:
-    """Workers with a discriminator at the end."""
-    folders = (finished.directory.path / "nodes").iterdir()
-    return sorted(folder.name for folder in folders if folder.name != COORDINATOR)
-
-
-def assert_near(got_P: Tensor, wanted_P: Tensor) -> None:
-    """Float32 against float64: to 1e-5, but for a few values with hardly a gradient."""
-    difference_P = (got_P.double() - wanted_P).abs()
-    assert (difference_P > 1e-5).double().mean() < 1e-3
-    assert difference_P.max() < 1e-3
 
 
 def parties_of(**settings: Any) -> Parties:
@@ -103,16 +80,6 @@ def test_panels_change_nothing_but_the_computation(split, asynchronous):
     assert_near(ours, theirs.double())
     assert one.summary["consensus"]["d"] > 0
     assert one.summary["traffic"] == two.summary["traffic"]
-
-
-@pytest.fixture
-def narrow(monkeypatch):
-    """A second architecture for the same images."""
-    layers = PAIR.discriminator.layers
-    network = Network((*layers[:2], *layers[4:]))
-    other = dataclasses.replace(PAIR, name="narrow", discriminator=network)
-    monkeypatch.setitem(MODELS, "narrow", lambda: other)
-    return other
 
 
 def test_architectures_may_differ(split, narrow):

@@ -1,6 +1,5 @@
 """Discriminators side by side: as if each were alone, left out, copied and begun anew."""
 
-import dataclasses
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -14,8 +13,7 @@ from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.md_gan import Fakes
-from p2pgan.gan.model import Network
-from p2pgan.gan.models import MODELS, model
+from p2pgan.gan.models import model
 from p2pgan.gan.training_step import Batch
 from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare
@@ -210,16 +208,6 @@ def test_losses_have_to_be_asked_for_before():
     play(panel, slice(0, 2))
     with pytest.raises(AssertionError, match="uncollected losses"):
         panel.arrange({0: 0})
-
-
-@pytest.fixture
-def narrow(monkeypatch):
-    """A second architecture for the same images."""
-    layers = PAIR.discriminator.layers
-    network = Network((*layers[:2], *layers[4:]))
-    other = dataclasses.replace(PAIR, name="narrow", discriminator=network)
-    monkeypatch.setitem(MODELS, "narrow", lambda: other)
-    return other
 
 
 def test_there_is_a_panel_for_every_architecture(narrow):

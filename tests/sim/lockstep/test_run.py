@@ -24,7 +24,6 @@ from p2pgan.record.schema import (
     Consensus,
     NodeStopped,
     Recognition,
-    Record,
     Scores,
 )
 from p2pgan.results.saved import Run
@@ -34,12 +33,9 @@ from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel.ranks import Ranks
 from p2pgan.types import NETS
+from tests.sim.finished import files, log
 
 pytestmark = pytest.mark.slow
-
-
-def files(folder: Path) -> set[str]:
-    return {str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()}
 
 
 def timeless(finished: Finished) -> list[dict[str, Any]]:
@@ -58,10 +54,6 @@ def checkpoints(finished: Finished) -> list[bytes]:
     nodes = range(finished.summary["nodes"])
     saved = [load(finished.directory.checkpoint(str(node)), pair).vectors for node in nodes]
     return [vectors[net].numpy().tobytes() for vectors in saved for net in NETS]
-
-
-def log(finished: Finished) -> list[Record]:
-    return list(read(finished.directory.events))
 
 
 def after(rounds: int) -> Callable[[Simulation], None]:

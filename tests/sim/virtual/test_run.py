@@ -29,7 +29,6 @@ from p2pgan.errors import CheckFailed, ConfigError, P2PGanError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.gan.stores import origin_of
-from p2pgan.record.reader import read
 from p2pgan.record.schema import (
     CheckpointSaved,
     Consensus,
@@ -52,6 +51,7 @@ from p2pgan.sim.virtual.standin import StandIn
 from p2pgan.sim.virtual.worker import VirtualWorker
 from p2pgan.types import NETS
 from p2pgan.views.summary import summarise
+from tests.sim.finished import files, log
 
 pytestmark = pytest.mark.slow
 
@@ -60,14 +60,6 @@ T = TypeVar("T")
 
 MADE_UP: dict[str, Any] = {"train": "gradient-free"}
 """No data, no networks."""
-
-
-def files(folder: Path) -> set[str]:
-    return {str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()}
-
-
-def log(finished: Finished) -> list[Record]:
-    return list(read(finished.directory.events))
 
 
 def of(finished: Finished, kind: type) -> list[Record]:
