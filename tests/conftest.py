@@ -48,7 +48,7 @@ def pytest_collection():
 
 
 @pytest.fixture(scope="session")
-def pretrained() -> None:
+def pretrained():
     """Skips a test that needs the pretrained networks, where they cannot be downloaded."""
     from p2pgan.errors import ConfigError
     from p2pgan.gan.scoring import dino, efficientnet, resnet
@@ -65,10 +65,10 @@ Write = Callable[[Path, Iterable[Line]], None]
 
 
 @pytest.fixture(scope="session")
-def write() -> Write:
+def write():
     """Writes records, a second apart."""
 
-    def to(path: Path, lines: Iterable[Line]) -> None:
+    def to(path, lines):
         seconds = iter(range(10**6))
         start = datetime(2031, 5, 6, 7, 8, 9, tzinfo=UTC)
         with RecordWriter(
@@ -85,7 +85,7 @@ def write() -> Write:
 
 
 @pytest.fixture(autouse=True, scope="session")
-def own_cache(tmp_path_factory: pytest.TempPathFactory) -> None:
+def own_cache(tmp_path_factory):
     """What tests keep of images and tokens does not lie among the user's own."""
     usual = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     os.environ.setdefault("HF_HOME", str(usual / "huggingface"))  # downloaded once, not every run
@@ -94,7 +94,7 @@ def own_cache(tmp_path_factory: pytest.TempPathFactory) -> None:
 
 
 @pytest.fixture(autouse=True, scope="session")
-def other_hashes_in_children() -> None:
+def other_hashes_in_children():
     """A fixed order of sets stays fixed in child processes, but differs from the order here.
 
     A result that depends on that order then differs between the two in every run.

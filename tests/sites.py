@@ -1,26 +1,23 @@
 """Folders of images as several nodes have them: digits, each at one node alone."""
 
-from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 
 import numpy as np
 from PIL import Image
 
-from p2pgan.data.datasets import Dataset, load
+from p2pgan.data.datasets import load
 
 CLASSES = {"a": (0, 1), "b": (1, 2), "c": (3,)}
 """Digits of each node."""
 
 
 @cache
-def digits() -> Dataset:
+def digits():
     return load("digits", Path("they-come-along"))
 
 
-def write_sites(
-    root: Path, classes: Mapping[str, tuple[int, ...]] = CLASSES, count: int = 30
-) -> Path:
+def write_sites(root, classes=CLASSES, count=30):
     """A subfolder for each node, in it one for each digit, named `digit-N`, with `count` images."""
     data, taken = digits(), dict.fromkeys(range(10), 0)
     for node, labels in classes.items():
@@ -37,7 +34,7 @@ def write_sites(
 SHADES = {"dark": 40, "light": 215}
 
 
-def write_shaded(root: Path, shade: str, count: int = 24, side: int = 24, mode: str = "L") -> Path:
+def write_shaded(root, shade, count=24, side=24, mode="L"):
     """A folder with the class `shade`: noisy images of that brightness, which tell their site."""
     (root / shade).mkdir(parents=True)
     rng = np.random.default_rng([SHADES[shade], count, side])

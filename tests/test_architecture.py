@@ -7,7 +7,6 @@ lists its offenders as `file:line: what is wrong`, and every rule is shown to ca
 import ast
 import graphlib
 import re
-from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property
 from pathlib import Path
@@ -27,7 +26,7 @@ PURE = {"protocol", "overlay", "data", "compression"}
 COMPUTED = {"gan", "mixing"}
 RUN = GROUND | PURE | COMPUTED | {"config", "record", "views", "plan", "results"}
 
-MAY_IMPORT: dict[str, set[str]] = {
+MAY_IMPORT = {
     **dict.fromkeys(GROUND, GROUND),
     "config": GROUND,
     **dict.fromkeys(PURE | COMPUTED | {"record"}, GROUND | {"config"}),
@@ -49,7 +48,7 @@ MAY_IMPORT: dict[str, set[str]] = {
 
 PROTOCOL_MUST_NOT = {"zmq", "socket", "asyncio", "threading", "time", "random", "logging", "torch"}
 
-ONLY_IN: dict[str, tuple[str, ...]] = {
+ONLY_IN = {
     "zmq": ("daemon/network/",),
     "typer": ("cli/", "dashboard/"),
     "rich": ("cli/", "dashboard/", "api/progress.py", "api/grid_progress.py"),
@@ -119,31 +118,31 @@ class Source:
     text: str
 
     @cached_property
-    def tree(self) -> ast.Module:
+    def tree(self):
         return ast.parse(self.text)
 
     @property
-    def part(self) -> str:
+    def part(self):
         """`gan` for every module of the folder; `config` for the file."""
         return self.inside.split("/")[0].removesuffix(".py")
 
     @property
-    def module(self) -> str:
+    def module(self):
         name = f"{PACKAGE}/{self.inside}".removesuffix(".py").removesuffix("/__init__")
         return name.replace("/", ".")
 
     @cached_property
-    def nodes(self) -> Sequence[ast.AST]:
+    def nodes(self):
         """All of the tree."""
         return tuple(ast.walk(self.tree))
 
     @cached_property
-    def imports(self) -> Sequence[Import]:
+    def imports(self):
         for_types = {line for lines in self._for_types() for line in lines}
         later = for_types | {
             line for one in self.functions() for line in range(one.lineno, one.end_lineno + 1)
         }
-        found: list[Import] = []
+        found = []
         for node in self.nodes:
             if isinstance(node, ast.Import):
                 names = [alias.name for alias in node.names]
@@ -158,7 +157,7 @@ class Source:
             return [imported for imported in found if imported.is_at_head]
         return found
 
-    def _for_types(self) -> Iterator[range]:
+    def _for_types(self):
         """Lines of what is for type checkers only."""
         for node in self.nodes:
             if isinstance(node, ast.If) and "TYPE_CHECKING" in ast.unparse(node.test):
@@ -166,7 +165,7 @@ class Source:
                 yield range(node.lineno, (last.end_lineno or last.lineno) + 1)
 
     @cached_property
-    def names(self) -> Sequence[tuple[str, int]]:
+    def names(self):
         """Every dotted name that is read, such as `np.random.seed`, with its line."""
         found = []
         for node in self.nodes:
@@ -174,13 +173,13 @@ class Source:
                 found.append((name, node.lineno))
         return found
 
-    def functions(self) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
+    def functions(self):
         for node in self.nodes:
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
                 yield node
 
 
-def _dotted(node: ast.AST) -> str:
+def _dotted(node):
     """A name with all before its dots; empty for an attribute of anything else, as of a call."""
     if isinstance(node, ast.Name):
         return node.id
@@ -188,7 +187,7 @@ def _dotted(node: ast.AST) -> str:
     return f"{before}.{node.attr}" if before and isinstance(node, ast.Attribute) else ""
 
 
-def _imported(module: str, name: str) -> str:
+def _imported(module, name):
     """`from package import name` imports the module `package.name`, if there is one."""
     below = ROOT.joinpath(*module.split("."), name)
     is_module = below.with_suffix(".py").is_file() or (below / "__init__.py").is_file()
@@ -196,7 +195,7 @@ def _imported(module: str, name: str) -> str:
 
 
 @cache
-def sources() -> tuple[Source, ...]:
+def sources():
     folder = ROOT / PACKAGE
     return tuple(
         Source(path.relative_to(folder).as_posix(), path.read_text(encoding="utf-8"))
@@ -204,17 +203,13 @@ def sources() -> tuple[Source, ...]:
     )
 
 
-def part_of(module: str) -> str | None:
+def part_of(module):
     """The part of the package that a module belongs to; `None` for others."""
     package, _, rest = module.partition(".")
     return (rest.split(".")[0] or "__init__") if package == PACKAGE else None
 
 
-Breaches = Iterator[tuple[int, str]]
-"""Lines of a module and what is wrong there."""
-
-
-def arrows_point_down(source: Source) -> Breaches:
+def arrows_point_down(source):
     may = MAY_IMPORT.get(source.part, set())
     for imported in source.imports:
         part = part_of(imported.module)
@@ -223,7 +218,7 @@ def arrows_point_down(source: Source) -> Breaches:
             yield imported.line, f"imports {imported.module}; {source.part} may use {allowed}"
 
 
-def protocol_is_pure(source: Source) -> Breaches:
+def protocol_is_pure(source):
     """No sockets, clocks, threads or shared randomness in the machines."""
     for imported in source.imports:
         if source.part == "protocol" and imported.module.split(".")[0] in PROTOCOL_MUST_NOT:
@@ -234,14 +229,14 @@ def protocol_is_pure(source: Source) -> Breaches:
             yield imported.line, f"imports {imported.module}"
 
 
-def packages_are_in_their_places(source: Source) -> Breaches:
+def packages_are_in_their_places(source):
     for imported in source.imports:
         places = ONLY_IN.get(imported.module.split(".")[0])
         if places and not source.inside.startswith(places):
             yield imported.line, f"imports {imported.module}, for {', '.join(places)} only"
 
 
-def nothing_is_unpickled_or_evaluated(source: Source) -> Breaches:
+def nothing_is_unpickled_or_evaluated(source):
     for imported in source.imports:
         is_seeded_for_users = imported.module == "random" and source.inside in USERS_STEPS
         if imported.module.split(".")[0] in NOWHERE and not is_seeded_for_users:
@@ -253,7 +248,7 @@ def nothing_is_unpickled_or_evaluated(source: Source) -> Breaches:
             yield line, f"uses {name}"
 
 
-def environment_is_for_the_command_line(source: Source) -> Breaches:
+def environment_is_for_the_command_line(source):
     # These read `P2PGAN_DATA_DIR`, `P2PGAN_WEIGHTS_DIR` and Slurm's variables.
     others = ("api/paths.py", "comparison/cluster/engines.py")
     others += ("gan/scoring/resnet.py", "gan/scoring/hub.py")
@@ -264,7 +259,7 @@ def environment_is_for_the_command_line(source: Source) -> Breaches:
             yield line, f"uses {name}"
 
 
-def randomness_is_handed_in(source: Source) -> Breaches:
+def randomness_is_handed_in(source):
     """No global generator of numpy or torch, and none without a seed."""
     uses = [] if source.inside in USERS_STEPS else source.names
     for name, line in uses:
@@ -284,7 +279,7 @@ def randomness_is_handed_in(source: Source) -> Breaches:
                 yield node.lineno, f"{called} has no seed"
 
 
-def functions_take_few_parameters(source: Source) -> Breaches:
+def functions_take_few_parameters(source):
     """Commands and their counterparts in Python apart: their parameters are options."""
     entries = (
         "cli/",
@@ -297,7 +292,7 @@ def functions_take_few_parameters(source: Source) -> Breaches:
             yield function.lineno, f"{function.name}: {len(names)} parameters"
 
 
-def private_names_stay_in_their_module(source: Source) -> Breaches:
+def private_names_stay_in_their_module(source):
     """A helper that modules share has a plain name."""
     modules = set[str]()
     for node in source.nodes:
@@ -315,7 +310,7 @@ def private_names_stay_in_their_module(source: Source) -> Breaches:
             yield line, f"uses {name}"
 
 
-def families_are_apart(source: Source) -> Breaches:
+def families_are_apart(source):
     """No family imports another, and the rest of `gan/sites/` imports none."""
     own = _family_at(source.inside)
     if own or source.inside.startswith("gan/sites/"):
@@ -325,15 +320,15 @@ def families_are_apart(source: Source) -> Breaches:
                 yield imported.line, f"imports {imported.module}, of the {other} family"
 
 
-def _family_at(inside: str) -> str | None:
+def _family_at(inside):
     return next((name for name, homes in FAMILIES.items() if inside.startswith(homes)), None)
 
 
-def _is_private(name: str) -> bool:
+def _is_private(name):
     return name.startswith("_") and not name.endswith("__")
 
 
-RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
+RULES = {
     arrows_point_down: [
         ("mixing/averaging.py", "from p2pgan.gan.models import model"),
         ("mixing/averaging.py", "def f():\n    import p2pgan.overlay"),
@@ -391,7 +386,7 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
 }
 """Every rule, with breaches that it has to see: a path inside the package and a text."""
 
-KEPT: list[tuple[Callable[[Source], Breaches], str, str]] = [
+KEPT = [
     (
         arrows_point_down,
         "daemon/loop.py",
@@ -413,7 +408,7 @@ KEPT: list[tuple[Callable[[Source], Breaches], str, str]] = [
 
 @pytest.mark.always
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.__name__)
-def test_the_package_keeps_the_rule(rule: Callable[[Source], Breaches]) -> None:
+def test_the_package_keeps_the_rule(rule):
     assert len(sources()) > 20, "the package was not found"
     breaches = [
         f"{PACKAGE}/{source.inside}:{line}: {what}"
@@ -427,18 +422,16 @@ def test_the_package_keeps_the_rule(rule: Callable[[Source], Breaches]) -> None:
     ("rule", "inside", "text"),
     [(rule, *breach) for rule, breaches in RULES.items() for breach in breaches],
 )
-def test_the_rule_sees_a_breach(rule: Callable[[Source], Breaches], inside: str, text: str) -> None:
+def test_the_rule_sees_a_breach(rule, inside, text):
     assert list(rule(Source(inside, text)))
 
 
 @pytest.mark.parametrize(("rule", "inside", "text"), KEPT)
-def test_the_rule_sees_no_breach_where_there_is_none(
-    rule: Callable[[Source], Breaches], inside: str, text: str
-) -> None:
+def test_the_rule_sees_no_breach_where_there_is_none(rule, inside, text):
     assert list(rule(Source(inside, text))) == []
 
 
-def family_tests(source: Source) -> int:
+def family_tests(source):
     """Counts the places that ask which family a model is of, and not what it does."""
     asked = ("is_joint", "has_parts", "is_fitted", "is_site_model", "suits_rotation")
     called = [getattr(node.func, "id", "") for node in source.nodes if isinstance(node, ast.Call)]
@@ -449,7 +442,7 @@ def family_tests(source: Source) -> int:
     )
 
 
-def test_few_places_ask_which_family_a_model_is_of() -> None:
+def test_few_places_ask_which_family_a_model_is_of():
     """Others ask `Model.family` or the family's traits, so that a new family need not edit them."""
     homes = ("config/model_kind.py", "gan/sites/", "gan/joint/", "gan/mixture/")
     outside = [source for source in sources() if not source.inside.startswith(homes)]
@@ -465,7 +458,7 @@ _OF_THE_PAST = re.compile(
 )
 
 
-def mentions_of_the_past(source: Source) -> Iterator[int]:
+def mentions_of_the_past(source):
     """Yields the lines that speak of an earlier version of p2pgan."""
     for number, line in enumerate(source.text.splitlines(), 1):
         if _OF_THE_PAST.search(line.replace("earlier run", "")) and "__version__" not in line:
@@ -473,21 +466,21 @@ def mentions_of_the_past(source: Source) -> Iterator[int]:
 
 
 @pytest.mark.always
-def test_only_one_folder_knows_of_earlier_versions() -> None:
+def test_only_one_folder_knows_of_earlier_versions():
     others = [source for source in sources() if source.part != "stored"]
     assert [f"{one.inside}:{line}" for one in others for line in mentions_of_the_past(one)] == []
 
 
 @pytest.mark.parametrize("text", ["# as in 0.3.0", "# Up to revision 4", "# an older release"])
-def test_a_mention_of_an_earlier_version_is_seen(text: str) -> None:
+def test_a_mention_of_an_earlier_version_is_seen(text):
     assert list(mentions_of_the_past(Source("plan/plan.py", text))) == [1]
 
 
-def test_every_part_has_its_place_in_the_layers() -> None:
+def test_every_part_has_its_place_in_the_layers():
     assert {source.part for source in sources()} <= MAY_IMPORT.keys()
 
 
-def test_the_layers_themselves_have_no_cycle() -> None:
+def test_the_layers_themselves_have_no_cycle():
     parts = {part: may - GROUND - {part} for part, may in MAY_IMPORT.items() if part not in GROUND}
     order = list(graphlib.TopologicalSorter(parts).static_order())
     assert order.index("protocol") < order.index("daemon") < order.index("cli")
@@ -501,7 +494,7 @@ CALLED_BACK = {
 """Modules that a lower one may import inside a function."""
 
 
-def circle(modules: Sequence[Source]) -> list[str]:
+def circle(modules):
     """Modules that import each other in a circle; empty if there is none."""
     graph = {
         source.module: {
@@ -521,17 +514,17 @@ def circle(modules: Sequence[Source]) -> list[str]:
 
 
 @pytest.mark.always
-def test_no_modules_import_each_other_in_a_circle() -> None:
+def test_no_modules_import_each_other_in_a_circle():
     assert circle(sources()) == []
 
 
-def test_a_circle_is_seen_even_through_a_function() -> None:
+def test_a_circle_is_seen_even_through_a_function():
     a = Source("gan/losses.py", "from p2pgan.gan import models")
     b = Source("gan/models.py", "def f():\n    from p2pgan.gan.losses import loss")
     assert set(circle([a, b])) == {"p2pgan.gan.losses", "p2pgan.gan.models"}
 
 
-def test_help_waits_for_nothing_slow() -> None:
+def test_help_waits_for_nothing_slow():
     """What `p2pgan.cli.app` imports at its head, and what that imports, and so on."""
     by_module = {source.module: source for source in sources()}
     waiting, seen, slow = ["p2pgan.cli.app"], set[str](), []
@@ -547,14 +540,14 @@ def test_help_waits_for_nothing_slow() -> None:
     assert seen >= {"p2pgan.cli.app", "p2pgan.errors"}
 
 
-def test_the_reading_path_is_short() -> None:
+def test_the_reading_path_is_short():
     page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
     path = re.findall(r"(?m)^\| \d+ \| `(.*?)`", page)
     assert 0 < len(path) <= 20
     assert set(path) <= {source.inside for source in sources()}
 
 
-def test_no_test_file_imports_another() -> None:
+def test_no_test_file_imports_another():
     files = Path(__file__).parent.rglob("*.py")
     pattern = re.compile(r"^(from|import) (tests|\.)[\w.]*\btest_", re.MULTILINE)
     assert [file for file in files if pattern.search(file.read_text("utf-8"))] == []

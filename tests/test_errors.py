@@ -42,25 +42,25 @@ KINDS = [
 ]
 
 
-def test_says_what_came_where_and_what_to_do() -> None:
+def test_says_what_came_where_and_what_to_do():
     error = ConfigError(expected="a number", got="`x`", at="--seed", hint="leave it out")
     assert str(error) == "expected a number, got `x` - at --seed (hint: leave it out)"
 
 
-def test_without_a_hint_says_nothing_of_one() -> None:
+def test_without_a_hint_says_nothing_of_one():
     assert str(DataError(expected="data", got="none", at="a.gz")) == (
         "expected data, got none - at a.gz"
     )
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_every_kind_is_caught_at_the_command_line(kind: type[P2PGanError]) -> None:
+def test_every_kind_is_caught_at_the_command_line(kind):
     with pytest.raises(P2PGanError, match="expected a, got b - at c"):
         raise kind(expected="a", got="b", at="c")
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_pickling_keeps_the_fields(kind: type[P2PGanError]) -> None:
+def test_pickling_keeps_the_fields(kind):
     """Errors travel between the supervisor's processes."""
     error = kind(expected="a", got="b", at="c", hint="d")
     copy = pickle.loads(pickle.dumps(error))  # noqa: S301
@@ -69,12 +69,12 @@ def test_pickling_keeps_the_fields(kind: type[P2PGanError]) -> None:
     assert (copy.expected, copy.got, copy.at, copy.hint) == ("a", "b", "c", "d")
 
 
-def test_protocol_faults_are_of_one_family() -> None:
+def test_protocol_faults_are_of_one_family():
     assert issubclass(LocalProtocolError, ProtocolError)
     assert issubclass(RemoteProtocolError, ProtocolError)
 
 
-def test_an_unknown_name_comes_with_the_nearest() -> None:
+def test_an_unknown_name_comes_with_the_nearest():
     error = unknown_name(OverlayError, "an overlay", "rign", ["star", "ring"], "--overlay")
     assert type(error) is OverlayError
     assert str(error) == (
@@ -83,12 +83,12 @@ def test_an_unknown_name_comes_with_the_nearest() -> None:
     )
 
 
-def test_a_name_like_no_other_has_no_hint() -> None:
+def test_a_name_like_no_other_has_no_hint():
     assert unknown_name(ConfigError, "a loss", "zzz", ["hinge"], "here").hint == ""
     assert nearest("zzz", ["hinge"]) == ""
 
 
-def test_long_lists_are_cut() -> None:
+def test_long_lists_are_cut():
     error = unknown_name(ConfigError, "a name", "n99", (f"n{i}" for i in range(30)), "here")
     assert "`n19`, …" in str(error)
     assert "`n20`" not in str(error)
@@ -108,7 +108,7 @@ def test_long_lists_are_cut() -> None:
         ("gosip", "gossip"),
     ],
 )
-def test_a_common_name_suggests_its_algorithm(name: str, meant: str) -> None:
+def test_a_common_name_suggests_its_algorithm(name, meant):
     with pytest.raises(ConfigError) as caught:
         algorithm(name)
     assert f"`{meant}`" in caught.value.hint
@@ -126,13 +126,13 @@ def test_a_common_name_suggests_its_algorithm(name: str, meant: str) -> None:
         ("clients", "nodes"),
     ],
 )
-def test_a_common_name_or_a_key_without_its_table_suggests_the_key(key: str, meant: str) -> None:
+def test_a_common_name_or_a_key_without_its_table_suggests_the_key(key, meant):
     with pytest.raises(ConfigError) as caught:
         Sources({}, assignments=[f"{key}=0.5"]).config()
     assert caught.value.at == "--set"
     assert f"`{meant}`" in caught.value.hint
 
 
-def test_a_synonym_is_suggested_only_where_it_is_a_known_name() -> None:
+def test_a_synonym_is_suggested_only_where_it_is_a_known_name():
     assert nearest("fedavg", ["ring", "torus"]) == ""
     assert {*_SYNONYMS} <= {*ALGORITHMS, *keys(), *LOSSES, *SCHEMES}

@@ -13,7 +13,7 @@ from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.files import POINTS, WITHOUT_LINKS, made_whole, remove_parts, write_atomic
 
 
-def test_writes_and_replaces(tmp_path: Path) -> None:
+def test_writes_and_replaces(tmp_path):
     path = tmp_path / "a" / "b" / "file.bin"
     write_atomic(path, b"old", RecordError)
     write_atomic(path, b"", RecordError)
@@ -23,7 +23,7 @@ def test_writes_and_replaces(tmp_path: Path) -> None:
     assert list(path.parent.iterdir()) == [path]
 
 
-def test_a_leftover_of_a_crash_does_not_hinder(tmp_path: Path) -> None:
+def test_a_leftover_of_a_crash_does_not_hinder(tmp_path):
     leftover = tmp_path / f".file.{os.getpid()}.part"
     leftover.write_bytes(b"half of a much longer content")
     write_atomic(tmp_path / "file", b"whole", RecordError)
@@ -32,13 +32,11 @@ def test_a_leftover_of_a_crash_does_not_hinder(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("step", ["fsync", "replace"])
-def test_a_refusal_keeps_the_old_file_and_leaves_no_part(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
-) -> None:
+def test_a_refusal_keeps_the_old_file_and_leaves_no_part(tmp_path, monkeypatch, step):
     path = tmp_path / "file"
     path.write_bytes(b"old")
 
-    def refuse(*args: object) -> None:
+    def refuse(*args):
         raise OSError(28, "No space left on device")
 
     if step == "fsync":
@@ -52,18 +50,16 @@ def test_a_refusal_keeps_the_old_file_and_leaves_no_part(
     assert list(tmp_path.iterdir()) == [path]
 
 
-def test_the_content_is_on_the_disk_before_the_name_changes(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_content_is_on_the_disk_before_the_name_changes(tmp_path, monkeypatch):
     """Else a power cut could leave the name of a file that was never written."""
-    steps: list[str] = []
+    steps = []
     fsync, replace = os.fsync, Path.replace
 
-    def noted_fsync(number: int) -> None:
+    def noted_fsync(number):
         steps.append("folder" if os.path.isdir(f"/proc/self/fd/{number}") else "file")
         fsync(number)
 
-    def noted_replace(self: Path, target: Path) -> Path:
+    def noted_replace(self, target):
         steps.append("replace")
         return replace(self, target)
 
@@ -73,18 +69,18 @@ def test_the_content_is_on_the_disk_before_the_name_changes(
     assert steps == ["file", "replace", "folder"]
 
 
-def test_a_folder_in_the_way_is_a_refusal(tmp_path: Path) -> None:
+def test_a_folder_in_the_way_is_a_refusal(tmp_path):
     (tmp_path / "taken").mkdir()
     with pytest.raises(RecordError, match="taken"):
         write_atomic(tmp_path / "taken", b"x", RecordError)
     assert [path.name for path in tmp_path.iterdir()] == ["taken"]
 
 
-def test_the_file_before_is_kept_and_one_is_always_there(tmp_path: Path) -> None:
+def test_the_file_before_is_kept_and_one_is_always_there(tmp_path):
     path, previous = tmp_path / "file", tmp_path / "previous"
-    points: list[tuple[str, set[bytes]]] = []
+    points = []
 
-    def reached(point: str) -> None:
+    def reached(point):
         points.append((point, {p.read_bytes() for p in (path, previous) if p.exists()}))
 
     for content in (b"1", b"2", b"3"):
@@ -97,10 +93,8 @@ def test_the_file_before_is_kept_and_one_is_always_there(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("code", WITHOUT_LINKS)
-def test_where_there_are_no_links_the_file_before_is_renamed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: int
-) -> None:
-    def refuse(*args: object) -> None:
+def test_where_there_are_no_links_the_file_before_is_renamed(tmp_path, monkeypatch, code):
+    def refuse(*args):
         raise OSError(code, os.strerror(code))
 
     monkeypatch.setattr(os, "link", refuse)
@@ -110,7 +104,7 @@ def test_where_there_are_no_links_the_file_before_is_renamed(
     assert (path.read_bytes(), previous.read_bytes()) == (b"3", b"2")
 
 
-def test_what_killed_writers_left_is_removed(tmp_path: Path) -> None:
+def test_what_killed_writers_left_is_removed(tmp_path):
     for name in (".file.17.part", ".other.3.part"):
         (tmp_path / name).write_bytes(b"half")
     (tmp_path / "file").write_bytes(b"whole")
@@ -119,7 +113,7 @@ def test_what_killed_writers_left_is_removed(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
 
 
-def test_a_folder_takes_its_name_once_it_is_complete(tmp_path: Path) -> None:
+def test_a_folder_takes_its_name_once_it_is_complete(tmp_path):
     path = tmp_path / "new" / "tables"
     with made_whole(path, RecordError) as part:
         part.mkdir()
@@ -130,11 +124,11 @@ def test_a_folder_takes_its_name_once_it_is_complete(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("stop", [KeyboardInterrupt(), OSError(28, "No space left on device")])
-def test_what_was_not_completed_leaves_nothing(tmp_path: Path, stop: BaseException) -> None:
+def test_what_was_not_completed_leaves_nothing(tmp_path, stop):
     path = tmp_path / "file"
     path.write_bytes(b"old")
 
-    def make() -> None:
+    def make():
         with made_whole(path, RecordError) as part:
             part.write_bytes(b"half")
             raise stop
@@ -145,7 +139,7 @@ def test_what_was_not_completed_leaves_nothing(tmp_path: Path, stop: BaseExcepti
     assert [p.name for p in tmp_path.iterdir()] == ["file"]
 
 
-def test_a_folder_replaces_no_other(tmp_path: Path) -> None:
+def test_a_folder_replaces_no_other(tmp_path):
     (tmp_path / "taken").mkdir()
     (tmp_path / "taken" / "file").write_bytes(b"old")
     with (

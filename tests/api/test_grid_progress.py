@@ -2,7 +2,6 @@
 
 import io
 from pathlib import Path
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -10,38 +9,36 @@ from rich.console import Console
 
 from p2pgan.api.grid_progress import GOES_ON, GridProgress, grid_progress
 from p2pgan.comparison.cluster.spread import Failure
-from p2pgan.comparison.grid import Grid, PlannedRun, plan
+from p2pgan.comparison.grid import Grid, plan
 from p2pgan.config.run import RunConfig
 
 RUNS = plan(RunConfig(iterations=50), Grid(algorithms=("centralised", "gossip"), nodes=(3,)))
 
 
-def summary(fid: float | None = 12.3456, *, interrupted: bool = False) -> dict[str, Any]:
+def summary(fid=12.3456, *, interrupted=False):
     scores = {"fid": {"mean": fid, "samples": 500}}
     return {"scores": scores, "interrupted": interrupted, "speed": {"wall_s": 61.6}}
 
 
 @pytest.fixture
-def text() -> io.StringIO:
+def text():
     return io.StringIO()
 
 
 @pytest.fixture
-def progress(text: io.StringIO, monkeypatch: pytest.MonkeyPatch) -> GridProgress:
+def progress(text, monkeypatch):
     """Each look at the clock is a minute after the one before."""
     minutes = iter(range(100))
     monkeypatch.setattr("time.monotonic", lambda: 60.0 * next(minutes))
     return GridProgress(Console(file=text, width=200))
 
 
-def play(progress: GridProgress, planned: PlannedRun, told: dict[str, Any]) -> None:
+def play(progress, planned, told):
     progress.started(planned)
     progress.ended(planned, told)
 
 
-def test_a_line_for_each_run_and_the_time_that_is_left(
-    progress: GridProgress, text: io.StringIO
-) -> None:
+def test_a_line_for_each_run_and_the_time_that_is_left(progress, text):
     """One node of four nodes' work took a minute."""
     progress.planned(RUNS, finished=1)
     play(progress, RUNS[0], summary())
@@ -54,9 +51,7 @@ def test_a_line_for_each_run_and_the_time_that_is_left(
     ]
 
 
-def test_the_thorough_measurement_is_told_if_there_is_one(
-    progress: GridProgress, text: io.StringIO
-) -> None:
+def test_the_thorough_measurement_is_told_if_there_is_one(progress, text):
     """As the table has it."""
     progress.planned(RUNS, finished=0)
     quality = {"fid": {"mean": 7.0}, "samples": 10_000}
@@ -72,7 +67,7 @@ def test_no_fid_of_too_few_test_images_is_told(progress, text, margin_all):
     assert "centralised-n1-s0: no scores;" in text.getvalue()
 
 
-def test_what_is_interrupted_or_replaced_is_told(progress: GridProgress, text: io.StringIO) -> None:
+def test_what_is_interrupted_or_replaced_is_told(progress, text):
     progress.planned(RUNS, finished=0)
     progress.replaced(RUNS[0].cell)
     progress.on_interrupt()
@@ -85,7 +80,7 @@ def test_what_is_interrupted_or_replaced_is_told(progress: GridProgress, text: i
     ]
 
 
-def test_nothing_is_written_to_stdout(capsys: pytest.CaptureFixture[str]) -> None:
+def test_nothing_is_written_to_stdout(capsys):
     with grid_progress() as progress:
         progress.planned(RUNS, finished=0)
     told = capsys.readouterr()

@@ -1,7 +1,6 @@
 """What `node start` makes of a node with images of its own, up to the point where it would run."""
 
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -16,7 +15,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import joining
-from p2pgan.daemon.startup import Launch
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.errors import ConfigError
 from p2pgan.overlay.formats import nodelink
@@ -36,7 +34,7 @@ OPTIONS = NodeOptions(
 
 
 @pytest.fixture(autouse=True)
-def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def machine(tmp_path, monkeypatch):
     """It has `scans` and `two.json`, and a member tells it of a run."""
     monkeypatch.chdir(write_sites(tmp_path, {"scans": (0, 1)}))
     overlay = generate("complete", 2, np.random.default_rng(0)).with_addresses(PLACES)
@@ -47,7 +45,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(joining, "ask", lambda *_, **__: charter)
 
 
-def planned(*settings: str, joins: bool = True, **wishes: Any) -> Launch:
+def planned(*settings, joins=True, **wishes):
     """The plan of a node, which leaves a log."""
     sources, options = Sources({}, None, list(settings), {}), OPTIONS._replace(**wishes)
     plan, _ = plan_node(sources, options, PLACES["0"] if joins else None, say)
@@ -58,7 +56,7 @@ def planned(*settings: str, joins: bool = True, **wishes: Any) -> Launch:
 
 
 @pytest.mark.slow
-def test_a_newcomer_takes_its_generator_home() -> None:
+def test_a_newcomer_takes_its_generator_home():
     directory = RunDirectory(planned(id="d", data="scans").directory)
     directory.node_events("d").unlink()
     directory.checkpoint("d").touch()
@@ -66,12 +64,12 @@ def test_a_newcomer_takes_its_generator_home() -> None:
 
 
 @pytest.mark.slow
-def test_a_newcomer_takes_the_scorer_of_the_run() -> None:
+def test_a_newcomer_takes_the_scorer_of_the_run():
     assert planned(data="scans").config.scorer == "digits"
 
 
 @pytest.mark.slow
-def test_a_newcomer_goes_on_with_what_it_had_for_itself() -> None:
+def test_a_newcomer_goes_on_with_what_it_had_for_itself():
     first = planned("privacy.epsilon=8", "score.shared=false", "site.test_share=0.2", data="scans")
     again = planned(resume=True)
     assert (again.node, again.config) == (first.node, first.config)
@@ -80,15 +78,13 @@ def test_a_newcomer_goes_on_with_what_it_had_for_itself() -> None:
 
 
 @pytest.mark.slow
-def test_the_only_node_of_a_directory_goes_on_without_its_id() -> None:
+def test_the_only_node_of_a_directory_goes_on_without_its_id():
     planned("overlay=two.json", "model=mlp-digits", joins=False, id="1", data="scans")
     assert planned(joins=False, resume=True).node == "1"
 
 
 @pytest.mark.slow
-def test_a_node_starts_without_a_cache_folder(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_node_starts_without_a_cache_folder(monkeypatch, capsys):
     monkeypatch.setattr(
         "p2pgan.data.images.cache.user_cache_path", lambda *_, **__: Path("two.json")
     )
@@ -97,7 +93,7 @@ def test_a_node_starts_without_a_cache_folder(
 
 
 @pytest.mark.slow
-def test_scores_without_images_say_where_there_are_some() -> None:
+def test_scores_without_images_say_where_there_are_some():
     RunDirectory(planned(id="d", data="scans").directory).checkpoint("d").touch()
     with pytest.raises(ConfigError, match="logs summary"):
         Run.open(Path("run").rename("elsewhere")).scores(Path("nowhere"))

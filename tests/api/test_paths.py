@@ -28,7 +28,7 @@ def test_it_outlasts_a_fork_and_not_the_program():
     assert not Path(path).parent.exists()
 
 
-def test_the_environment_decides(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_the_environment_decides(monkeypatch, tmp_path):
     monkeypatch.setenv("P2PGAN_DATA_DIR", str(tmp_path))
     assert data_dir() == tmp_path
     monkeypatch.setenv("P2PGAN_DATA_DIR", "~/data")
@@ -36,9 +36,7 @@ def test_the_environment_decides(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 
 
 @pytest.mark.parametrize("value", [None, ""])
-def test_otherwise_it_is_the_users_cache(
-    monkeypatch: pytest.MonkeyPatch, value: str | None
-) -> None:
+def test_otherwise_it_is_the_users_cache(monkeypatch, value):
     monkeypatch.delenv("P2PGAN_DATA_DIR", raising=False)
     if value is not None:
         monkeypatch.setenv("P2PGAN_DATA_DIR", value)

@@ -2,7 +2,7 @@
 
 import io
 import re
-from typing import Any, ClassVar
+from typing import ClassVar
 
 import pytest
 from rich.console import Console
@@ -32,24 +32,24 @@ class Standing:
     busy_s = 0.01
     iterations = 20
 
-    def __init__(self, round_: int, scored: int) -> None:
+    def __init__(self, round_, scored):
         self.round = self.scored_round = round_
         self.scores = [self.score] * scored
 
 
-def bar(monkeypatch: pytest.MonkeyPatch, *, is_terminal: bool, width: int = 80) -> list[str]:
+def bar(monkeypatch, *, is_terminal, width=80):
     """All that is written on the way to the second of four rounds, line by line."""
     file = io.StringIO()
     console = Console(file=file, force_terminal=is_terminal, width=width, _environ={})
     monkeypatch.setattr(progress, "_Console", lambda **_: console)
     with progress.round_progress() as (on_round, _):
         for round_ in (1, 2):
-            standing: Any = Standing(round_, scored=round_ - 1)
+            standing = Standing(round_, scored=round_ - 1)
             on_round(standing)
     return re.split(r"[\r\n]+", re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", file.getvalue()))
 
 
-def test_a_terminal_gets_a_bar_and_a_pipe_a_line_per_score(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_terminal_gets_a_bar_and_a_pipe_a_line_per_score(monkeypatch):
     assert bar(monkeypatch, is_terminal=False) == [
         "iteration 20/3000: FID 20.0  MS 3.00  11 s left",
         "",
@@ -58,9 +58,7 @@ def test_a_terminal_gets_a_bar_and_a_pipe_a_line_per_score(monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize("width", [80, 120])
-def test_the_bar_says_how_far_how_fast_how_good_and_how_long(
-    monkeypatch: pytest.MonkeyPatch, width: int
-) -> None:
+def test_the_bar_says_how_far_how_fast_how_good_and_how_long(monkeypatch, width):
     """On a line of 80 columns too; below it, where the time goes."""
     lines = bar(monkeypatch, is_terminal=True, width=width)
     (line,) = {line.strip() for line in lines if line.startswith("round 2/4")}
@@ -71,11 +69,11 @@ def test_the_bar_says_how_far_how_fast_how_good_and_how_long(
     )
 
 
-def test_a_narrow_terminal_shortens_the_bars_lines(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_narrow_terminal_shortens_the_bars_lines(monkeypatch):
     assert all(len(line) <= 40 for line in bar(monkeypatch, is_terminal=True, width=40))
 
 
-def test_an_interrupt_is_answered(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_interrupt_is_answered(monkeypatch):
     file = io.StringIO()
     monkeypatch.setattr(progress, "_Console", lambda **_: Console(file=file, _environ={}))
     with progress.round_progress() as (_, on_interrupt):

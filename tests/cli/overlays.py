@@ -1,10 +1,9 @@
 """Writes overlay files for tests of commands."""
 
 import json
-from pathlib import Path
 
 
-def overlay_file(folder: Path, addresses: dict[str, str | None], name: str = "two.json") -> Path:
+def overlay_file(folder, addresses, name="two.json"):
     nodes = [{"id": n, **({"address": a} if a else {})} for n, a in addresses.items()]
     first, second = addresses
     tables = {

@@ -1,28 +1,27 @@
 """Runs `p2pgan sample` and `p2pgan score` in this process."""
 
-from typer.testing import CliRunner, Result
+from typer.testing import CliRunner
 
 from p2pgan.cli.group import group
 from p2pgan.cli.sample import sample
 from p2pgan.cli.score import score
-from p2pgan.errors import P2PGanError
 
 app = group("")
 app.command()(sample)
 app.command()(score)
 
 
-def invoke(*arguments: object) -> Result:
+def invoke(*arguments):
     return CliRunner().invoke(app, [str(argument) for argument in arguments])
 
 
-def output(*arguments: object) -> str:
+def output(*arguments):
     result = invoke(*arguments)
     assert result.exit_code == 0, result.output
     return result.stdout
 
 
-def complaint(kind: type[P2PGanError], *arguments: object) -> str:
+def complaint(kind, *arguments):
     error = invoke(*arguments).exception
     assert isinstance(error, kind)
     assert "\n" not in str(error)

@@ -1,11 +1,7 @@
 """Run directories with networks that nobody has trained."""
 
-from collections.abc import Mapping
-from pathlib import Path
-
 import networkx as nx
 import numpy as np
-from torch import Tensor
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
@@ -15,12 +11,9 @@ from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.plan import model_of
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.types import Net
-
-Networks = Mapping[str, Mapping[Net, Tensor]]
 
 
-def save_run(path: Path, config: RunConfig, networks: Networks, ema: Tensor | None = None) -> Path:
+def save_run(path, config, networks, ema=None):
     """A run whose nodes have these networks, and no log.
 
     Args:
@@ -38,7 +31,7 @@ def save_run(path: Path, config: RunConfig, networks: Networks, ema: Tensor | No
     return path
 
 
-def initial(config: RunConfig, net: Net = "G", seed: int = 0) -> Tensor:
+def initial(config, net="G", seed=0):
     """A network before its training."""
     return model_of(config).networks[net].initial_vector(np.random.default_rng(seed), "he")
 

@@ -26,7 +26,7 @@ TINY = ["--nodes", "2", "--iterations", "20", "--set", "score.samples=50", "--no
 COMMANDS = {tuple(name.split()[1:]): one for name, one in commands(typer.main.get_command(app))}
 
 
-def p2pgan(*arguments: str, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
+def p2pgan(*arguments, cwd=None):
     environment = {k: v for k, v in os.environ.items() if not k.startswith("P2PGAN_")}
     return subprocess.run(
         [sys.executable, "-m", "p2pgan", *arguments],

@@ -2,15 +2,14 @@
 
 import json
 import re
-from typing import Any
 
 import pytest
 import typer
-from typer.testing import CliRunner, Result
+from typer.testing import CliRunner
 
 from p2pgan.api.sources import Sources
 from p2pgan.cli.compare import compare, grid_of
-from p2pgan.comparison.grid import Grid, Recipe
+from p2pgan.comparison.grid import Grid
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.sim.lockstep.gossip import Lockstep
 
@@ -43,26 +42,19 @@ def without_figures(monkeypatch):
     monkeypatch.setattr("p2pgan.comparison.results.publish", lambda figure, path: None)
 
 
-def run(app: typer.Typer, *arguments: str) -> Result:
+def run(app, *arguments):
     result = CliRunner().invoke(app, arguments)
     assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
     return result
 
 
-def complaint(app: typer.Typer, *arguments: str) -> str:
+def complaint(app, *arguments):
     error = CliRunner().invoke(app, arguments).exception
     assert isinstance(error, P2PGanError)
     return str(error)
 
 
-def grid(
-    *vary: str,
-    of: Recipe | None = None,
-    algorithms: str | None = None,
-    nodes: str | None = None,
-    seeds: int | None = None,
-    **options: Any,
-) -> Grid:
+def grid(*vary, of=None, algorithms=None, nodes=None, seeds=None, **options):
     sources = Sources(options)
     layers = [] if of is None else [(of.settings, of.at)]
     base = sources.config(*layers)
@@ -171,7 +163,7 @@ def test_a_damaged_run_is_told_and_the_table_is_shown(app, tmp_path):
 
 @pytest.mark.slow
 def test_an_interrupt_leaves_tables_and_is_status_130(app, tmp_path, monkeypatch):
-    def interrupted(lockstep: Lockstep) -> None:
+    def interrupted(lockstep):
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:

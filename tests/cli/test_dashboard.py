@@ -13,7 +13,7 @@ from p2pgan.daemon.network.keys import create
 from p2pgan.errors import ConfigError
 
 
-def make_run(path: Path) -> Path:
+def make_run(path):
     path.mkdir()
     (path / "run.toml").write_text("nodes = 1\n")
     (path / "events.jsonl").write_bytes(b"")

@@ -22,7 +22,7 @@ def empty_data_dir(tmp_path, monkeypatch):
     return folder
 
 
-def run(*arguments: str) -> str:
+def run(*arguments):
     """Standard output of a command that succeeds."""
     result = CliRunner().invoke(app, arguments)
     if result.exception is not None:
@@ -61,7 +61,7 @@ def test_nothing_is_downloaded_for_the_embedded_digits():
 
 
 def test_downloaded_files_are_printed(monkeypatch, tmp_path):
-    def fake(name: str, folder: Path) -> list[Path]:
+    def fake(name, folder):
         return [folder / name / "file.gz"]
 
     monkeypatch.setattr("p2pgan.data.benchmarks.download.download", fake)

@@ -4,9 +4,7 @@ import json
 import os
 import shutil
 import socket
-from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 from typer.testing import CliRunner
@@ -24,7 +22,7 @@ def no_data_to_verify(tmp_path, monkeypatch):
     monkeypatch.setenv("P2PGAN_DATA_DIR", str(tmp_path / "data"))
 
 
-def run_doctor(tmp_path: Path, *words: str) -> Any:
+def run_doctor(tmp_path, *words):
     return CliRunner().invoke(app, ["doctor", "--out", str(tmp_path), *words])
 
 
@@ -58,7 +56,7 @@ def test_ports_of_a_node_and_its_neighbor(tmp_path):
     assert findings(bad)["address of A"]["verdict"] == "failed"
 
 
-def findings(result: Any) -> dict[str, dict[str, str]]:
+def findings(result):
     return {one["check"]: one for one in json.loads(result.stdout)["findings"]}
 
 

@@ -7,18 +7,17 @@ import msgspec
 import pytest
 import torch
 import typer
-from torch import Tensor
-from typer.testing import CliRunner, Result
+from typer.testing import CliRunner
 
 from p2pgan.cli.results import export
 from p2pgan.cli.sample import sample
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
 from p2pgan.gan.exports import KINDS
-from p2pgan.types import COORDINATOR, Net
+from p2pgan.types import COORDINATOR
 from tests.daemon.forked import Forked
 
-from .saved_runs import CLASSES, Networks, initial, save_run
+from .saved_runs import CLASSES, initial, save_run
 
 app = typer.Typer()
 app.command()(export)
@@ -33,28 +32,28 @@ def here(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def one_node(config: RunConfig = PLAIN) -> Path:
+def one_node(config=PLAIN):
     return save_run(Path("run"), config, {"0": {"G": initial(config)}})
 
 
-def invoke(*arguments: object) -> Result:
+def invoke(*arguments):
     return CliRunner().invoke(app, ["export", *map(str, arguments)])
 
 
-def done(*arguments: object) -> Result:
+def done(*arguments):
     result = invoke(*arguments)
     assert result.exit_code == 0, result.output
     return result
 
 
-def complaint(kind: type[P2PGanError], *arguments: object) -> str:
+def complaint(kind, *arguments):
     error = invoke(*arguments).exception
     assert isinstance(error, kind), error
     assert "\n" not in str(error)
     return str(error)
 
 
-def shapes_by(*pasted: str) -> list[str]:
+def shapes_by(*pasted):
     """What each block of lines makes on its own, where p2pgan cannot be imported."""
     blocks = (f"exec({lines + 'print(*images.shape)'!r}, {{}})" for lines in pasted)
     blocked = "import sys; sys.modules.update({m: None for m in sys.modules if 'p2pgan' in m})"
@@ -120,8 +119,8 @@ def test_nodes_without_a_generator():
 @pytest.mark.slow
 def test_of_md_gan_the_coordinator_has_the_generator():
     config = RunConfig(algorithm="md-gan", model="mlp-digits", nodes=2)
-    discriminator: dict[Net, Tensor] = {"D": initial(config, "D")}
-    networks: Networks = {"0": discriminator, COORDINATOR: {"G": initial(config)}}
+    discriminator = {"D": initial(config, "D")}
+    networks = {"0": discriminator, COORDINATOR: {"G": initial(config)}}
     save_run(Path("run"), config, networks)
     assert "node coordinator" in done("run", "--out", "g.pt2").stderr
     text = complaint(CheckpointError, "run", "--out", "h.pt2", "--node", "0")

@@ -2,7 +2,6 @@
 
 import json
 from pathlib import Path
-from typing import Any
 
 from typer.testing import CliRunner
 
@@ -11,7 +10,7 @@ from p2pgan.daemon.network.keys import Keyring, only_owner
 from p2pgan.errors import ConfigError
 
 
-def new(folder: Path, *words: str) -> Any:
+def new(folder, *words):
     return CliRunner().invoke(app, ["keys", "new", "--out", str(folder), *words])
 
 

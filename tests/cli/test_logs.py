@@ -5,10 +5,9 @@ import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
-from typer.testing import CliRunner, Result
+from typer.testing import CliRunner
 
 from p2pgan.cli import log_details, log_exports, logs
 from p2pgan.cli.logs import app
@@ -28,13 +27,13 @@ from p2pgan.record.writer import RecordWriter
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> RunDirectory:
+def run(tmp_path):
     """Two nodes, one vector from `n1` to `n2`, and 30 more records of `n2`."""
     directory = RunDirectory.create(tmp_path / "run", name="")
     directory.run_toml.write_text('algorithm = "gossip"\n')
     seconds = iter(range(10**6))
     start = datetime(2031, 1, 1, tzinfo=UTC)
-    vector: dict[str, Any] = {"round": 1, "nets": ["G"], "bytes": 64, "exchange": "e"}
+    vector = {"round": 1, "nets": ["G"], "bytes": 64, "exchange": "e"}
     with RecordWriter(
         directory.events,
         "trial",
@@ -49,32 +48,32 @@ def run(tmp_path: Path) -> RunDirectory:
     return directory
 
 
-def invoke(*arguments: object) -> Result:
+def invoke(*arguments):
     return CliRunner().invoke(app, [str(argument) for argument in arguments])
 
 
-def output(*arguments: object) -> str:
+def output(*arguments):
     result = invoke(*arguments)
     assert result.exit_code == 0, result.output
     return result.stdout
 
 
-def test_a_replay_without_tapes_names_the_setting(run: RunDirectory) -> None:
+def test_a_replay_without_tapes_names_the_setting(run):
     result = invoke("replay", run.path)
     assert result.exit_code == 1
     assert "`--set daemon.tape_mb=100`" in str(result.exception)
 
 
-def test_summary_as_json(run: RunDirectory) -> None:
+def test_summary_as_json(run):
     document = json.loads(output("summary", run.path, "--json"))
     assert (document["sent"], document["received"], document["unaccounted"]) == (1, 1, [])
 
 
-def test_a_single_log_will_do(run: RunDirectory) -> None:
+def test_a_single_log_will_do(run):
     assert json.loads(output("summary", run.events, "--json"))["records"] == 32
 
 
-def test_tail_shows_the_last_records(run: RunDirectory) -> None:
+def test_tail_shows_the_last_records(run):
     lines = output("tail", run.path).splitlines()
     assert len(lines) == 20
     assert lines[-1] == "00:00:31.000 n2       node n2 died and restarted, process 29"
@@ -84,7 +83,7 @@ def test_tail_shows_the_last_records(run: RunDirectory) -> None:
     assert len(output("tail", run.path, "--last", 3).splitlines()) == 3
 
 
-def test_tail_chooses(run: RunDirectory) -> None:
+def test_tail_chooses(run):
     (line,) = output("tail", run.path, "--node", "n1").splitlines()
     assert line == "00:00:00.000 n1       sent G to `n2`, 64 B: e"
     lines = output(
@@ -97,23 +96,21 @@ def test_tail_chooses(run: RunDirectory) -> None:
     assert output("tail", run.path, "--node", "n1", "--kind", "scores") == ""
 
 
-def test_tail_as_json_is_one_document(run: RunDirectory) -> None:
+def test_tail_as_json_is_one_document(run):
     document = json.loads(output("tail", run.path, "--last", 2, "--json"))
     assert [(record["node"], record["pid"]) for record in document] == [("n2", 28), ("n2", 29)]
     assert output("tail", run.path, "--kind", "scores", "--json") == "[]\n"
 
 
 @pytest.mark.parametrize("option", ["--plain", "--json"])
-def test_tail_follows_until_interrupted(
-    run: RunDirectory, monkeypatch: pytest.MonkeyPatch, option: str
-) -> None:
+def test_tail_follows_until_interrupted(run, monkeypatch, option):
     """As JSON, each record is a document on a line of its own."""
     whole = run.events.read_bytes()
     cut = whole[:-1].rfind(b"\n") + 10
     run.events.write_bytes(whole[:cut])
     waits = []
 
-    def sleep(seconds: float) -> None:
+    def sleep(seconds):
         waits.append(seconds)
         if len(waits) == 2:
             raise KeyboardInterrupt
@@ -131,13 +128,13 @@ def test_tail_follows_until_interrupted(
     assert result.stderr == ""
 
 
-def test_exchanges(run: RunDirectory) -> None:
+def test_exchanges(run):
     lines = output("exchanges", run.path, "--what", "bytes").splitlines()
     assert lines[1].split() == ["n1", ".", "64", "B"]
     assert output("exchanges", run.path, "--nets", "D") == "no vectors on record\n"
 
 
-def test_exchanges_as_json(run: RunDirectory) -> None:
+def test_exchanges_as_json(run):
     document = json.loads(output("exchanges", run.path, "--what", "staleness", "--json"))
     assert document["nodes"] == ["n1", "n2"]
     assert document["matrix"] == [[None, None], [None, None]]
@@ -147,14 +144,14 @@ def test_exchanges_as_json(run: RunDirectory) -> None:
     assert [row["node"] for row in document["per_node"]] == ["n1", "n2"]
 
 
-def test_exchanges_of_some_rounds(run: RunDirectory) -> None:
+def test_exchanges_of_some_rounds(run):
     assert output("exchanges", run.path, "--rounds", "2:") == "no vectors on record\n"
     lines = output("exchanges", run.path, "--rounds", "1", "--by", "node").splitlines()
     assert lines[1].split()[:3] == ["n1", "1", "1"]
     assert isinstance(invoke("exchanges", run.path, "--rounds", "a").exception, RecordError)
 
 
-def test_the_story_of_a_node(run: RunDirectory) -> None:
+def test_the_story_of_a_node(run):
     lines = output("node", run.path, "n1").splitlines()
     assert lines[0] == "node n1 of run trial: 0 rounds, 0 iterations, no end on record"
     assert lines[2] == "00:00:00.000  1 sent"
@@ -164,7 +161,7 @@ def test_the_story_of_a_node(run: RunDirectory) -> None:
     assert len(document["chapters"]) == 31
 
 
-def test_the_way_of_a_vector(run: RunDirectory) -> None:
+def test_the_way_of_a_vector(run):
     assert output("path", run.path, "e").splitlines()[0] == "e, from `n1` to `n2`"
     document = json.loads(output("path", run.path, "e", "--json"))
     assert (document["fate"], [step["node"] for step in document["steps"]]) == (
@@ -173,7 +170,7 @@ def test_the_way_of_a_vector(run: RunDirectory) -> None:
     )
 
 
-def test_two_runs_side_by_side(run: RunDirectory) -> None:
+def test_two_runs_side_by_side(run):
     assert output("diff", run.path, run.path).startswith("the same settings\n")
     document = json.loads(output("diff", run.path, run.path, "--json"))
     assert document["results"]["sent"] == [1, 1]
@@ -184,7 +181,7 @@ def test_two_runs_side_by_side(run: RunDirectory) -> None:
     "arguments",
     [("--what", "colour"), ("--nets", "X"), ("--last", "-1")],
 )
-def test_wrong_values_are_refused(run: RunDirectory, arguments: tuple[str, str]) -> None:
+def test_wrong_values_are_refused(run, arguments):
     command = "tail" if arguments[0] == "--last" else "exchanges"
     error = invoke(command, run.path, *arguments).exception
     assert (error.at, error.got) == (arguments[0], f"`{arguments[1]}`")
@@ -197,14 +194,14 @@ def test_what_is_no_run_is_an_error(tmp_path: Path, command: str) -> None:
     assert str(tmp_path) in str(result.exception)
 
 
-def test_traffic(run: RunDirectory) -> None:
+def test_traffic(run):
     """A `run.toml` that names no model says nothing to predict from."""
     lines = output("traffic", run.path).splitlines()
     assert lines[1].split()[:5] == ["mix", "N→N", "1", "-", "64"]
     assert len(lines) == 2
 
 
-def test_traffic_as_json(run: RunDirectory) -> None:
+def test_traffic_as_json(run):
     run.run_toml.write_text(
         'algorithm = "fl-gan"\nmodel = "mlp-digits"\nnodes = 2\nbatch_size = 16\n'
         "exchange_every = 20\n[run]\nname = 'trial'\n"
@@ -220,7 +217,7 @@ def test_traffic_as_json(run: RunDirectory) -> None:
     assert document["communication"]["with_coordinator"] == 150
 
 
-def test_graph_and_export_say_what_they_wrote(run: RunDirectory, tmp_path: Path) -> None:
+def test_graph_and_export_say_what_they_wrote(run, tmp_path):
     path = tmp_path / "run.gexf"
     assert output("graph", run.path, "--out", path) == f"{path}: 2 nodes, 1 edge\n"
     assert isinstance(invoke("graph", run.path, "--out", path).exception, RecordError)
@@ -238,13 +235,13 @@ def test_graph_and_export_say_what_they_wrote(run: RunDirectory, tmp_path: Path)
     assert told.items() <= json.loads(answer).items()
 
 
-def test_formats_are_checked_before_the_log_is_read(tmp_path: Path) -> None:
+def test_formats_are_checked_before_the_log_is_read(tmp_path):
     assert invoke("graph", tmp_path, "--out", "x", "--format", "png").exception.at == "--format"
     assert invoke("export", tmp_path, "--out", "x", "--format", "xlsx").exception.at == "--format"
 
 
 @pytest.fixture
-def mixed(tmp_path: Path) -> Path:
+def mixed(tmp_path):
     """The log of two nodes, of whom `n2` takes half of `n1`'s networks in each of three rounds."""
     path = tmp_path / "events.jsonl"
     begun = RunStarted(config={"algorithm": "gossip", "nodes": 2}, versions={})
@@ -253,7 +250,7 @@ def mixed(tmp_path: Path) -> Path:
     ) as writer:
         writer.write(begun)
         for round_ in (1, 2, 3):
-            vector: dict[str, Any] = {"round": round_, "nets": ["G", "D"], "exchange": f"{round_}"}
+            vector = {"round": round_, "nets": ["G", "D"], "exchange": f"{round_}"}
             writer.write(VectorSent(peer="n2", bytes=64, **vector), node="n1")
             writer.write(
                 VectorMixed(peer="n1", weight=0.5, staleness_rounds=0, **vector), node="n2"
@@ -263,7 +260,7 @@ def mixed(tmp_path: Path) -> Path:
     return path
 
 
-def test_mixing(mixed: Path) -> None:
+def test_mixing(mixed):
     text = output("mixing", mixed)
     assert text.startswith("G and D: rounds 1 to 3 of 2 nodes\n")
     assert "n1  100   0\nn2   71  29\n" in text + "\n"
@@ -272,7 +269,7 @@ def test_mixing(mixed: Path) -> None:
 @pytest.mark.parametrize(
     ("rounds", "first", "last"), [("2:3", 2, 3), ("2:", 2, 3), (":2", 1, 2), ("2", 2, 2)]
 )
-def test_mixing_of_some_rounds(mixed: Path, rounds: str, first: int, last: int) -> None:
+def test_mixing_of_some_rounds(mixed, rounds, first, last):
     (group,) = json.loads(output("mixing", mixed, "--rounds", rounds, "--nets", "G", "--json"))
     assert (group["first_round"], group["last_round"]) == (first, last)
     left = 0.5 ** (last - first + 1)
@@ -280,13 +277,13 @@ def test_mixing_of_some_rounds(mixed: Path, rounds: str, first: int, last: int) 
 
 
 @pytest.mark.parametrize("rounds", ["3:2", "a", "1:2:3", ":"])
-def test_rounds_that_make_no_sense_are_refused(mixed: Path, rounds: str) -> None:
+def test_rounds_that_make_no_sense_are_refused(mixed, rounds):
     for command in ("mixing", "exchanges"):
         assert isinstance(invoke(command, mixed, "--rounds", rounds).exception, RecordError)
 
 
 @pytest.mark.slow
-def test_report_writes_over_nothing_but_pages(run: RunDirectory, tmp_path: Path) -> None:
+def test_report_writes_over_nothing_but_pages(run, tmp_path):
     assert output("report", run.events, "--out", tmp_path / "a.html") == f"{tmp_path / 'a.html'}\n"
     result = invoke("report", run.path, "--out", run.events)
     assert result.exit_code == 1
@@ -298,9 +295,7 @@ def test_a_simulation_has_no_daemon_to_track(run):
     assert "at --node" in str(result.exception)
 
 
-def test_too_many_nodes_get_edges_and_no_matrix(
-    run: RunDirectory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_too_many_nodes_get_edges_and_no_matrix(run, monkeypatch):
     monkeypatch.setattr("p2pgan.views.terminal.tables.MATRIX_NODES_MAX", 1)
     monkeypatch.setattr("p2pgan.views.terminal.tables.DENSE_NODES_MAX", 1)
     monkeypatch.setattr("p2pgan.views.vectors.exchanges.DENSE_NODES_MAX", 1)
@@ -309,7 +304,7 @@ def test_too_many_nodes_get_edges_and_no_matrix(
     assert "at most 1 nodes" in str(invoke("exchanges", run.path, "--by", "matrix").exception)
 
 
-def write_log(path: Path, *records: tuple[str, Any]) -> None:
+def write_log(path, *records):
     wall = datetime(2031, 1, 1, tzinfo=UTC)
     with RecordWriter(path, "trial", "", wall=lambda: wall, time_s=lambda: 0.0) as writer:
         for node, body in records:
@@ -317,7 +312,7 @@ def write_log(path: Path, *records: tuple[str, Any]) -> None:
 
 
 @pytest.fixture
-def sites(tmp_path: Path) -> Path:
+def sites(tmp_path):
     """A run of daemons, in which `north` and `south` both suspect `west`."""
     directory = RunDirectory.create(tmp_path / "sites", name="")
     directory.run_toml.write_text('[run.sites]\n0 = "north"\n1 = "south"\n2 = "west"\n')

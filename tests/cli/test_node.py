@@ -4,12 +4,10 @@ import json
 import os
 import signal
 import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 from unittest.mock import MagicMock
 
 import msgspec
@@ -37,7 +35,7 @@ DEADLINE_S = 90.0
 SMALL = ["--device", "cpu", "--set", "score.samples=20", "--set", "score.every=0"]
 
 
-def wait_until(condition: Callable[[], Any]) -> Any:
+def wait_until(condition):
     deadline_s = time.monotonic() + DEADLINE_S
     while not (value := condition()):
         assert time.monotonic() < deadline_s
@@ -55,14 +53,14 @@ def terminal(tmp_path):
     """Opens terminals with `node start` in them; closes what is left."""
     with ExitStack() as opened:
 
-        def open_(*arguments: str, program: tuple[str, ...] = ("-m", "p2pgan")) -> Forked:
+        def open_(*arguments, program=("-m", "p2pgan")):
             words = (*program, "node", "start", *SMALL, *arguments)
             return opened.enter_context(Forked(*words, cwd=tmp_path))
 
         yield open_
 
 
-def p2pgan(*arguments: str) -> Any:
+def p2pgan(*arguments):
     return CliRunner().invoke(app, ["node", *arguments])
 
 
@@ -74,7 +72,7 @@ def test_two_terminals_share_a_run(two, terminal, tmp_path):
     out = tmp_path / "run"
     wait_until(lambda: len(list(out.glob("nodes/*/events.jsonl"))) == 2)
 
-    def mixed() -> bool:
+    def mixed():
         return all(
             '"vector_mixed"' in file.read_text() for file in out.glob("nodes/*/events.jsonl")
         )
@@ -140,7 +138,7 @@ def test_amid_a_step_that_never_ends_only_who_insists_is_heard(two, terminal, tm
     assert '"aborted"' in log.read_text()
 
 
-def refused(*arguments: str) -> str:
+def refused(*arguments):
     """The one line of a start that fails."""
     result = CliRunner().invoke(app, ["node", "start", *SMALL, "--iterations", "10", *arguments])
     assert isinstance(result.exception, P2PGanError), result.output
@@ -254,7 +252,7 @@ def test_one_of_run_and_control_is_needed(arguments):
     assert "--run" in str(result.exception)
 
 
-def refused_role(tmp_path: Path, *arguments: str) -> P2PGanError:
+def refused_role(tmp_path, *arguments):
     """What `node start` of a run with a coordinator at hand says to that."""
     path = tmp_path / "hub.json"
     made = CliRunner().invoke(

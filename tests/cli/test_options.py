@@ -1,8 +1,5 @@
 """Where a run's settings come from, and which source wins."""
 
-from pathlib import Path
-from typing import Any
-
 import pytest
 import typer
 from typer.testing import CliRunner
@@ -13,16 +10,11 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 
 
-def resolved(
-    *assignments: str,
-    file: Path | None = None,
-    environment: dict[str, str] | None = None,
-    **options: Any,
-) -> RunConfig:
+def resolved(*assignments, file=None, environment=None, **options):
     return Sources(options, file, assignments, environment or {}).config()
 
 
-def complaint(*arguments: Any, **sources: Any) -> str:
+def complaint(*arguments, **sources):
     with pytest.raises(ConfigError) as caught:
         resolved(*arguments, **sources)
     return str(caught.value)
@@ -93,7 +85,7 @@ def test_precedence(tmp_path, key, texts):
     path.write_text(f"{key} = {_toml(in_file)}\n")
     environment = {f"P2PGAN_{key.upper()}": texts[1]}
 
-    def value(*assignments: str, **sources: Any) -> Any:
+    def value(*assignments, **sources):
         return getattr(resolved(*assignments, **sources), key)
 
     assert value(file=path) == in_file
@@ -103,11 +95,11 @@ def test_precedence(tmp_path, key, texts):
     assert last == in_set
 
 
-def _read(text: str) -> Any:
+def _read(text):
     return {"true": True, "false": False}.get(text, int(text) if text.isdigit() else text)
 
 
-def _toml(value: Any) -> str:
+def _toml(value):
     return f'"{value}"' if isinstance(value, str) else str(value).lower()
 
 

@@ -1,6 +1,4 @@
 import json
-from pathlib import Path
-from typing import Protocol
 
 import pytest
 from typer.testing import CliRunner
@@ -9,30 +7,17 @@ from p2pgan.cli.overlay import app
 from p2pgan.errors import OverlayError
 
 
-class Result(Protocol):
-    """What the runner gives, whichever library it comes from."""
-
-    @property
-    def exit_code(self) -> int: ...
-    @property
-    def exception(self) -> BaseException | None: ...
-    @property
-    def output(self) -> str: ...
-    @property
-    def stdout(self) -> str: ...
-
-
-def run(*words: str | Path) -> Result:
+def run(*words):
     return CliRunner().invoke(app, list(map(str, words)))
 
 
-def done(*words: str | Path) -> str:
+def done(*words):
     result = run(*words)
     assert result.exit_code == 0, result.output
     return result.stdout
 
 
-def refused(*words: str | Path) -> OverlayError:
+def refused(*words):
     result = run(*words)
     assert isinstance(result.exception, OverlayError), result.output
     return result.exception
@@ -208,7 +193,7 @@ def test_a_family_is_compared_at_the_size_of_a_file(tmp_path):
     ("name", "value"), [("bandwidth_mbps", "fast"), ("latency_s", -1), ("loss", "1,000")]
 )
 def test_stats_warn_once_of_an_invalid_property(name, value, tmp_path, monkeypatch):
-    notes: list[str] = []
+    notes = []
     monkeypatch.setattr("p2pgan.overlay.properties.note", lambda text, at: notes.append(text + at))
     edges = [{"source": "a", "target": end, name: value} for end in "bc"]
     path = tmp_path / "odd.json"

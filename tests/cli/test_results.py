@@ -91,7 +91,7 @@ def test_without_a_node_the_best_is_taken(run, tmp_path):
     assert (tmp_path / "best.npy").read_bytes() == (tmp_path / "named.npy").read_bytes()
 
 
-def pixels_of(path: Path) -> np.ndarray:
+def pixels_of(path):
     with Image.open(path) as image:
         return np.asarray(image)
 

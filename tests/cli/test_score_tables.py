@@ -25,7 +25,7 @@ def test_many_copies_are_a_warning(capsys, many):
     assert ("warning:" in capsys.readouterr().out) is many
 
 
-def spaced(text: str) -> list[str]:
+def spaced(text):
     return [" ".join(line.split()) for line in text.splitlines()]
 
 

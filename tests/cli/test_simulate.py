@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import typer
-from typer.testing import CliRunner, Result
+from typer.testing import CliRunner
 
 from p2pgan.cli.simulate import place_from, simulate
 from p2pgan.errors import ConfigError, P2PGanError
@@ -29,7 +29,7 @@ def in_an_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def run(app: typer.Typer, *arguments: str) -> Result:
+def run(app, *arguments):
     result = CliRunner().invoke(app, [*TINY, *arguments])
     assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
     return result
@@ -165,7 +165,7 @@ def test_a_place_that_makes_no_sense_is_refused(name, value, told):
         place_from(PROCESS | {name: value})
 
 
-def torchrun(count: int, *arguments: str) -> subprocess.CompletedProcess[str]:
+def torchrun(count, *arguments):
     loopback = "lo0" if sys.platform == "darwin" else "lo"
     package = str(Path(__file__).parents[2])
     environment = os.environ | {"GLOO_SOCKET_IFNAME": loopback, "PYTHONPATH": package}

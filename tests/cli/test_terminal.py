@@ -10,7 +10,7 @@ from p2pgan.cli import terminal as lines
 TEXT = "FID 3 `[bold]` :tada: " + 30 * "long "
 
 
-def shown(monkeypatch: pytest.MonkeyPatch, text: str) -> str:
+def shown(monkeypatch, text):
     """What a terminal gets of a text."""
     terminal = io.StringIO()
     with monkeypatch.context() as patch:

@@ -7,9 +7,6 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable
-from pathlib import Path
-from typing import Any
 
 import pytest
 from typer.testing import CliRunner
@@ -26,23 +23,23 @@ SMALL = ["--device", "cpu", "--set", "score.samples=20", "--set", "score.every=0
 DEADLINE_S = 90.0
 
 
-def command(*arguments: str) -> list[str]:
+def command(*arguments):
     return [sys.executable, "-m", "p2pgan", "up", *SMALL, *arguments]
 
 
-def wait_until(condition: Callable[[], Any]) -> None:
+def wait_until(condition):
     deadline_s = time.monotonic() + DEADLINE_S
     while not condition():
         assert time.monotonic() < deadline_s
         time.sleep(0.02)
 
 
-def is_training(out: Path, nodes: int) -> bool:
+def is_training(out, nodes):
     files = list(out.glob("nodes/*/events.jsonl"))
     return sum('"round_finished"' in file.read_text() for file in files) == nodes
 
 
-def is_running(pid: int) -> bool:
+def is_running(pid):
     try:
         os.kill(pid, 0)
     except ProcessLookupError:
@@ -98,7 +95,7 @@ def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path):
     check_interrupted(out, 3)
 
 
-def check_interrupted(out: Path, nodes: int) -> None:
+def check_interrupted(out, nodes):
     directory = RunDirectory(out)
     assert unaccounted(directory) == []
     started = [r.body.pid for r in records_of(directory) if isinstance(r.body, NodeStarted)]

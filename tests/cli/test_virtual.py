@@ -3,12 +3,10 @@
 import json
 import os
 import signal
-from pathlib import Path
-from typing import Any
 
 import pytest
 import typer
-from typer.testing import CliRunner, Result
+from typer.testing import CliRunner
 
 from p2pgan.api.progress import STOPPING_ALL, virtual_progress
 from p2pgan.cli.simulate import simulate
@@ -34,7 +32,7 @@ def in_an_empty_folder(tmp_path, monkeypatch):
     monkeypatch.setenv("P2PGAN_DATA_DIR", str(tmp_path / "no-data"))
 
 
-def run(app: typer.Typer, *arguments: str) -> Result:
+def run(app, *arguments):
     result = CliRunner().invoke(app, arguments)
     assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
     return result
@@ -68,7 +66,7 @@ def test_train_is_short_for_a_setting(app, tmp_path):
 
 
 def test_an_interrupted_run_is_shown_and_is_status_130(app, monkeypatch, tmp_path):
-    def interrupt(stage: sim.VirtualRun) -> sim.Progress:
+    def interrupt(stage):
         os.kill(os.getpid(), signal.SIGINT)
         monkeypatch.undo()
         return stage.progress()
@@ -99,7 +97,7 @@ def test_processes_do_not_share_a_run_in_virtual_time(app, monkeypatch, tmp_path
 # -- once more -------------------------------------------------------------------------------------
 
 
-def played_records(path: Path) -> int:
+def played_records(path):
     """Counts the records of a log, without the run's outcome, which is derived from the others."""
     *played, last = (path / "events.jsonl").read_text().splitlines()
     assert json.loads(last)["kind"] == "run_outcome"
@@ -134,7 +132,7 @@ def test_wrong_input_is_one_line_and_writes_nothing(app, tmp_path, arguments, to
 
 
 def test_a_bar_goes_to_terminals_only(capsys):
-    values: dict[str, Any] = {"virtual_s": 1.0, "horizon_s": 4.0, "living": 2, "nodes": 3}
+    values = {"virtual_s": 1.0, "horizon_s": 4.0, "living": 2, "nodes": 3}
     with virtual_progress() as (on_progress, on_interrupt):
         on_progress(sim.Progress(**values, iterations=5, events=6, fid=None))
         on_progress(sim.Progress(**values, iterations=5, events=6, fid=7.25))

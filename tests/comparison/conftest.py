@@ -1,49 +1,40 @@
 """Comparisons with known answers, made without training."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, Consensus, RunStarted, Scores, VectorSent
-from p2pgan.types import Net
 from tests.views.conftest import lines as lines
 from tests.views.conftest import run as run
 
 Line = tuple[str, Body]
 Write = Callable[[Path, Iterable[Line]], None]
 Add = Callable[..., Cell]
-GD: list[Net] = ["G", "D"]
+GD = ["G", "D"]
 
 
 @pytest.fixture
-def comparison(tmp_path: Path) -> ComparisonDirectory:
+def comparison(tmp_path):
     """A place for a comparison."""
     return ComparisonDirectory(tmp_path / "comparison")
 
 
 @pytest.fixture
-def unrendered(monkeypatch: pytest.MonkeyPatch) -> None:
+def unrendered(monkeypatch):
     """Figures are laid out and named, but no file is made of them."""
     for module in ("panels", "results"):
         monkeypatch.setattr(f"p2pgan.comparison.{module}.publish", lambda figure, path: None)
 
 
 @pytest.fixture
-def add(comparison: ComparisonDirectory, write: Write) -> Add:
+def add(comparison, write):
     """Adds a cell to the comparison: its run's summary, if it has one, and a log of two rounds."""
 
-    def to(
-        algorithm: str,
-        nodes: int,
-        seed: int = 0,
-        *,
-        summary: Mapping[str, Any] | None = None,
-        **vary: Any,
-    ) -> Cell:
+    def to(algorithm, nodes, seed=0, *, summary=None, **vary):
         run = "-".join(
             [algorithm, f"n{nodes}", *(str(value) for value in vary.values()), f"s{seed}"]
         )
@@ -63,7 +54,7 @@ def add(comparison: ComparisonDirectory, write: Write) -> Add:
     return to
 
 
-def _of_a_cell(nodes: int) -> Iterator[Line]:
+def _of_a_cell(nodes):
     """Scores after rounds 2 and 4; the first node sends 2 MiB in each round, if there are more."""
     yield "", RunStarted(config={}, versions={})
     for number in (1, 2, 3, 4):

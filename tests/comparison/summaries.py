@@ -7,5 +7,5 @@ from p2pgan.comparison.directory import Cell
 Add = Callable[..., Cell]
 
 
-def summary(fid: float | None) -> dict[str, object]:
+def summary(fid):
     return {"scores": {"fid": {"mean": fid, "std": 1.0, "samples": 50}}, "interrupted": False}

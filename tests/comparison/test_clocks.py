@@ -3,8 +3,6 @@
 import csv
 import json
 import math
-from collections.abc import Iterator
-from pathlib import Path
 
 import networkx as nx
 import numpy as np
@@ -37,7 +35,7 @@ pytestmark = pytest.mark.usefixtures("unrendered")
 SMALL = {"iterations": 40, "score": {"samples": 20, "final_samples": 0}, "progress": False}
 
 
-def other_values(kind: inspect.Type, usual: object) -> list[object]:
+def other_values(kind, usual):
     match kind:
         case inspect.Metadata():
             return other_values(kind.type, usual)
@@ -54,7 +52,7 @@ def other_values(kind: inspect.Type, usual: object) -> list[object]:
     return []
 
 
-def changes(kind: inspect.Type | None = None, table: str = "") -> Iterator[tuple[str, object]]:
+def changes(kind=None, table=""):
     """Yields each setting that is a number, a switch or a choice, with a value besides its own."""
     for field in (kind or inspect.type_info(RunConfig)).fields:
         key = table + field.encode_name
@@ -165,7 +163,7 @@ def test_virtual_time_varies_what_only_a_coordinator_at_its_own_pace_reads(tmp_p
     assert found == [("centralised", "lockstep"), *[("fl-gan", "virtual")] * 2]
 
 
-def ring_file(path: Path, nodes: int) -> str:
+def ring_file(path, nodes):
     graph = nx.cycle_graph(nodes)
     nx.set_edge_attributes(graph, 20, "latency_ms")
     files.write(Overlay(path.stem, graph), path)

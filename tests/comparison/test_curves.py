@@ -1,11 +1,8 @@
 """Curves of runs, and medians of several."""
 
-from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
 from itertools import count
-from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -22,10 +19,9 @@ from p2pgan.comparison.curves import (
     over_seeds,
     read_curve,
 )
-from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.ranking import costs_text
-from p2pgan.comparison.read import GridResults, read
-from p2pgan.record.rundir import RunDirectory, open_log
+from p2pgan.comparison.read import read
+from p2pgan.record.rundir import open_log
 from p2pgan.record.schema import (
     Consensus,
     Quality,
@@ -39,9 +35,7 @@ from p2pgan.record.schema import (
 from p2pgan.record.writer import RecordWriter
 
 
-def test_a_curve_has_scores_distances_and_bytes_so_far(
-    comparison: ComparisonDirectory, add: Callable[..., Cell]
-) -> None:
+def test_a_curve_has_scores_distances_and_bytes_so_far(comparison, add):
     add("gossip", 2, summary={})
     [row] = read(comparison).rows
     curve = read_curve(comparison.run(row.cell), 2)
@@ -53,7 +47,7 @@ def test_a_curve_has_scores_distances_and_bytes_so_far(
     assert curve.at_end == {"fid": {"0": 25.0, "1": 26.0}, "ms": {"0": 5.0, "1": 5.0}}
 
 
-def test_a_curve_has_what_was_forgotten(tmp_path: Path, write: Callable[..., None]) -> None:
+def test_a_curve_has_what_was_forgotten(tmp_path, write):
     recognition = Recognition(iterations=10, samples=5, classes=[0.1, 0.9, 0.8, None])
     when = [Consensus(round=number, iterations=10 * number) for number in (1, 2)]
     write(tmp_path / "log.jsonl", [("0", recognition), *(("", body) for body in when)])
@@ -61,23 +55,23 @@ def test_a_curve_has_what_was_forgotten(tmp_path: Path, write: Callable[..., Non
     assert [point.forgotten for point in points] == [pytest.approx(100 / 3), None]
 
 
-def test_a_diverged_node_has_no_end_and_its_run_no_mean(run: RunDirectory) -> None:
+def test_a_diverged_node_has_no_end_and_its_run_no_mean(run):
     curve = read_curve(run, 3)
     assert [point.fid for point in curve.points] == [20.0, None]
     assert curve.at_end["fid"] == {"a": 10.0, "b": 10.0}
 
 
-def test_batches_and_feedback_are_bytes_as_well(tmp_path: Path, write: Callable[..., None]) -> None:
+def test_batches_and_feedback_are_bytes_as_well(tmp_path, write):
     """Their moves have records of their own, and are not counted twice."""
     size = Tally(messages=2, payload_bytes=100)
-    move: dict[str, Any] = {
+    move = {
         "round": 1,
         "nets": ["D"],
         "exchange": "1",
         "bytes": 30,
         "purpose": "move",
     }
-    lines: list[tuple[str, Any]] = [
+    lines = [
         ("coordinator", Traffic(round=1, sent={"batches": size}, received={"feedback": size})),
         ("0", VectorSent(peer="1", **move)),
         ("0", Traffic(round=1, sent={"feedback": size, "move": size}, received={"batches": size})),
@@ -88,7 +82,7 @@ def test_batches_and_feedback_are_bytes_as_well(tmp_path: Path, write: Callable[
     assert point.bytes_per_node == (100 + 100 + 30) / 2
 
 
-def test_scores_after_a_last_step_are_the_end(tmp_path: Path, write: Callable[..., None]) -> None:
+def test_scores_after_a_last_step_are_the_end(tmp_path, write):
     """It makes no iterations, but rounds."""
     lines = [
         (node, body)
@@ -107,12 +101,10 @@ def test_scores_after_a_last_step_are_the_end(tmp_path: Path, write: Callable[..
     assert [seen.middle for seen in sent] == [30.0, 10.0]
 
 
-def test_the_end_is_judged_by_the_quality_where_there_is_one(
-    tmp_path: Path, write: Callable[..., None]
-) -> None:
+def test_the_end_is_judged_by_the_quality_where_there_is_one(tmp_path, write):
     """Only measured nodes have one; the last counts."""
-    when: dict[str, Any] = {"round": 1, "iterations": 20}
-    sizes: dict[str, Any] = {"samples": 50, "compared": 5, "nearest_samples": 5, "histogram": [50]}
+    when = {"round": 1, "iterations": 20}
+    sizes = {"samples": 50, "compared": 5, "nearest_samples": 5, "histogram": [50]}
     lines = [
         *((node, Scores(fid=30.0, ms=1.0, samples=5, **when)) for node in "01"),
         ("", Consensus(g=1.0, d=1.0, **when)),
@@ -124,7 +116,7 @@ def test_the_end_is_judged_by_the_quality_where_there_is_one(
     assert read_curve(log, 2).at_end["fid"] == {"0": 30.0, "1": 30.0}
 
 
-def test_what_a_last_step_left_is_where_the_training_ended() -> None:
+def test_what_a_last_step_left_is_where_the_training_ended():
     """Its rounds differ from run to run."""
     runs = [
         msgspec.structs.replace(
@@ -142,7 +134,7 @@ def test_what_a_last_step_left_is_where_the_training_ended() -> None:
     assert after_last_step([curve(8.0)], iterations, lambda point: point.fid) is None
 
 
-def curve(*fids: float | None) -> Curve:
+def curve(*fids):
     points = [
         Point(round=number, iterations=10 * number, bytes_per_node=1.0, fid=fid)
         for number, fid in enumerate(fids, 1)
@@ -150,13 +142,13 @@ def curve(*fids: float | None) -> Curve:
     return Curve(points=tuple(points), at_end={})
 
 
-def test_the_median_of_seeds_leaves_out_what_is_not_finite() -> None:
+def test_the_median_of_seeds_leaves_out_what_is_not_finite():
     curves = [curve(9.0, 4.0), curve(1.0, None), curve(5.0, 8.0), curve(None, None)]
     seen = over_seeds(curves, iterations, lambda point: point.fid)
     assert [(s.x, s.low, s.middle, s.high) for s in seen] == [(10, 1, 5, 9), (20, 4, 6, 8)]
 
 
-def test_runs_of_different_lengths_in_virtual_time_end_in_one_point(tmp_path) -> None:
+def test_runs_of_different_lengths_in_virtual_time_end_in_one_point(tmp_path):
     curves, begun = [], RunStarted(config={}, versions={}, time="virtual")
     for scorings in (2, 3, 5):
         path = tmp_path / f"{scorings}.jsonl"
@@ -176,10 +168,7 @@ def test_runs_of_different_lengths_in_virtual_time_end_in_one_point(tmp_path) ->
     assert seen[-1] == SeedRange(x=30, low=95, middle=97, high=98)
 
 
-Add = Callable[..., Cell]
-
-
-def sending(*fids: float | None) -> Curve:
+def sending(*fids):
     """Scored every 10 iterations, with 1 kB a time."""
     points = tuple(
         Point(round=n, iterations=10 * n, bytes_per_node=1000.0 * n, fid=fid)
@@ -188,7 +177,7 @@ def sending(*fids: float | None) -> Curve:
     return Curve(points=points, at_end={"fid": {}, "ms": {}})
 
 
-def test_costs_are_those_of_the_first_scores_that_are_low_enough() -> None:
+def test_costs_are_those_of_the_first_scores_that_are_low_enough():
     double, near = costs_of([sending(900, None, 200, 300, 120), sending(900, 150)], 100.0)
     assert (double.factor, double.fid, double.runs) == (2, 200, 2)
     assert (double.bytes_per_node, double.iterations) == ((3000, 2000), (30, 20))
@@ -196,7 +185,7 @@ def test_costs_are_those_of_the_first_scores_that_are_low_enough() -> None:
 
 
 @pytest.fixture
-def several(comparison: ComparisonDirectory, add: Add) -> GridResults:
+def several(comparison, add):
     """`gossip` with three seeds, beside a GAN with all the data."""
     add("centralised", 1, summary={})
     for seed in range(3):
@@ -204,7 +193,7 @@ def several(comparison: ComparisonDirectory, add: Add) -> GridResults:
     return read(comparison)
 
 
-def curves_of(comparison: GridResults, gossip: list[Curve]) -> dict[str, Any]:
+def curves_of(comparison, gossip):
     keys = {group.name: group.key for group in comparison.groups}
     return {keys["centralised"]: [sending(500, 100)], keys["gossip"]: gossip}
 
@@ -222,24 +211,20 @@ def curves_of(comparison: GridResults, gossip: list[Curve]) -> dict[str, Any]:
         ([sending(900)] * 3, "| gossip | 2 | not reached | not reached | not reached |"),
     ],
 )
-def test_who_never_comes_so_far_is_infinitely_dear(
-    several: GridResults, gossip: list[Curve], row: str
-) -> None:
+def test_who_never_comes_so_far_is_infinitely_dear(several, gossip, row):
     text = costs_text(several, curves_of(several, gossip))
     assert row in text
     assert "multiple of 100," in text
     assert "| centralised" not in text
 
 
-def test_json_says_what_each_seed_has_cost(several: GridResults) -> None:
+def test_json_says_what_each_seed_has_cost(several):
     [row] = costs_document(several, curves_of(several, [sending(900, 100)]))
     assert (row["method"], row["nodes"], row["centralised_fid"]) == ("gossip", 2, 100)
     assert list(row["costs"][0]["bytes_per_node"]) == [2000]
 
 
-def test_without_a_gan_with_all_the_data_there_is_nothing_to_hold_others_against(
-    several: GridResults,
-) -> None:
+def test_without_a_gan_with_all_the_data_there_is_nothing_to_hold_others_against(several):
     curves = curves_of(several, [sending(100)])
     curves = {key: [] if "centralised" in key else found for key, found in curves.items()}
     assert goal_of(several.groups, curves) is None

@@ -1,7 +1,6 @@
 """`compare.toml` is written and read back, and what is none is refused."""
 
 import errno
-from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -14,14 +13,14 @@ CELL = Cell(
 )
 
 
-def test_what_is_written_is_read_back(tmp_path: Path) -> None:
+def test_what_is_written_is_read_back(tmp_path):
     directory = ComparisonDirectory(tmp_path / "new")
     manifest = Manifest(vary=("exchange.fanout",), cells=(CELL,), base={"train": {"loss": "hinge"}})
     directory.write(manifest)
     assert directory.read() == manifest
 
 
-def test_places(tmp_path: Path) -> None:
+def test_places(tmp_path):
     directory = ComparisonDirectory(tmp_path)
     assert directory.run(CELL).path == tmp_path / "runs" / "gossip-n2-s0"
     assert directory.table("md") == tmp_path / "table.md"
@@ -30,7 +29,7 @@ def test_places(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["../../home", "a/b", "", ".."])
-def test_a_run_that_lies_elsewhere_is_refused(tmp_path: Path, name: str) -> None:
+def test_a_run_that_lies_elsewhere_is_refused(tmp_path, name):
     """An unfinished run is removed: never what a foreign file names."""
     directory = ComparisonDirectory(tmp_path)
     directory.write(Manifest(cells=(Cell(run=name, algorithm="gossip", nodes=2, seed=0),)))
@@ -38,7 +37,7 @@ def test_a_run_that_lies_elsewhere_is_refused(tmp_path: Path, name: str) -> None
         directory.read()
 
 
-def test_no_comparison(tmp_path: Path) -> None:
+def test_no_comparison(tmp_path):
     with pytest.raises(RecordError, match="a folder without that file"):
         ComparisonDirectory(tmp_path).read()
     with pytest.raises(RecordError, match="no such folder"):

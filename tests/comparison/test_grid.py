@@ -1,7 +1,5 @@
 """Which runs a grid has, and which of them would be the same run twice."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.comparison.directory import Manifest
@@ -24,22 +22,22 @@ from p2pgan.plan import compatibility
 BASE = RunConfig()
 
 
-def unread(config: RunConfig, given: dict[str, Any]) -> list[str]:
+def unread(config, given):
     idle = {key for keys in compatibility.idle(config, None, given).values() for key in keys}
     return sorted(idle - {"overlay"})
 
 
-def names(base: RunConfig = BASE, **axes: Any) -> list[str]:
+def names(base=BASE, **axes):
     return [planned.cell.run for planned in plan(base, Grid(**axes))]
 
 
-def test_both_spellings_of_an_algorithm_are_one_run() -> None:
+def test_both_spellings_of_an_algorithm_are_one_run():
     variants = {"pooled": {"algorithm": "centralized"}}
     found = names(algorithms=("centralized", "centralised", "pooled"), variants=variants)
     assert found == ["centralised-n1-s0", "pooled-n1-s0"]
 
 
-def test_every_combination_is_a_run_once_and_in_order() -> None:
+def test_every_combination_is_a_run_once_and_in_order():
     assert names(algorithms=("fl-gan", "gossip"), nodes=(10, 2, 10), seeds=(1, 0)) == [
         "gossip-n2-s0",
         "gossip-n2-s1",
@@ -52,7 +50,7 @@ def test_every_combination_is_a_run_once_and_in_order() -> None:
     ]
 
 
-def test_one_node_is_the_pooled_algorithm_which_has_one_run_per_seed() -> None:
+def test_one_node_is_the_pooled_algorithm_which_has_one_run_per_seed():
     sizes = (1, 2)
     assert names(algorithms=("centralised", "gossip"), nodes=sizes) == [
         "centralised-n1-s0",
@@ -62,7 +60,7 @@ def test_one_node_is_the_pooled_algorithm_which_has_one_run_per_seed() -> None:
         names(algorithms=("gossip",), nodes=(1,))
 
 
-def test_that_one_node_has_no_run_is_told() -> None:
+def test_that_one_node_has_no_run_is_told():
     alone = Grid(algorithms=("gossip",), nodes=(1, 10))
     assert names(algorithms=alone.algorithms, nodes=alone.nodes) == ["gossip-n10-s0"]
     assert "`centralised`" in without_a_run(alone)
@@ -71,7 +69,7 @@ def test_that_one_node_has_no_run_is_told() -> None:
     assert without_a_run(Grid(algorithms=("gossip", "centralised"), nodes=(1, 10))) == ""
 
 
-def test_configurations_are_those_of_the_cells() -> None:
+def test_configurations_are_those_of_the_cells():
     axes = Grid(algorithms=("gossip",), nodes=(4,), seeds=(7,), vary={"train.loss": ("hinge",)})
     [planned] = plan(BASE, axes)
     assert planned.config == varied(
@@ -81,15 +79,15 @@ def test_configurations_are_those_of_the_cells() -> None:
     assert planned.cell.run == "gossip-n4-train.loss-hinge-s7"
 
 
-def test_values_may_be_text_and_the_same_value_is_one_cell() -> None:
+def test_values_may_be_text_and_the_same_value_is_one_cell():
     runs = plan(BASE, Grid(algorithms=("gossip",), vary={"exchange.fanout": ("2", 2, "10", 1)}))
     assert [planned.cell.vary["exchange.fanout"] for planned in runs] == [1, 2, 10]
 
 
-def test_what_cannot_matter_to_an_algorithm_stays_at_its_base_value() -> None:
+def test_what_cannot_matter_to_an_algorithm_stays_at_its_base_value():
     vary = {"exchange.fanout": (1, 2), "partition": ("iid", "by-class")}
     runs = plan(BASE, Grid(vary=vary))
-    by_name: dict[str, list[dict[str, Any]]] = {}
+    by_name = {}
     for planned in runs:
         by_name.setdefault(planned.cell.algorithm, []).append(dict(planned.cell.vary))
     assert by_name["centralised"] == [{}]
@@ -133,19 +131,19 @@ SYSTEMS = {"fl", "md", "coordinator", "swap", "judges"}
         ("centralised", set()),
     ],
 )
-def test_settings_of_a_system_matter_to_it_alone(final: str, name: str, read: set[str]) -> None:
+def test_settings_of_a_system_matter_to_it_alone(final, name, read):
     spared = irrelevant(algorithm(name), varied(BASE, {"final": final}))
     of_systems = {key for key in keys() if key.partition(".")[0] in SYSTEMS}
     assert of_systems - spared == read
 
 
-def test_a_period_of_moves_matters() -> None:
+def test_a_period_of_moves_matters():
     spared = irrelevant(algorithm("md-gan"), BASE)
     assert {"exchange.moments", "overlay"} <= spared
     assert not {"exchange_every", "exchange_epochs"} & spared
 
 
-def test_a_last_step_makes_the_overlay_matter_to_all_who_have_peers() -> None:
+def test_a_last_step_makes_the_overlay_matter_to_all_who_have_peers():
     agree = varied(BASE, {"final": "agree"})
     spared = {key.partition(".")[0] for key in irrelevant(algorithm("standalone"), agree)}
     assert spared == SYSTEMS | {"attack", "robust", "replay", "codec"}
@@ -154,7 +152,7 @@ def test_a_last_step_makes_the_overlay_matter_to_all_who_have_peers() -> None:
     assert alone.config.final == "none"
 
 
-def test_gossip_and_moments_of_the_coordinators_algorithm_matter() -> None:
+def test_gossip_and_moments_of_the_coordinators_algorithm_matter():
     spared = irrelevant(algorithm("gossip"), BASE)
     assert {key.partition(".")[0] for key in spared} == SYSTEMS | {"attack", "replay", "codec"}
     assert {key for key in spared if key.startswith("codec.")} == {"codec.bits", "codec.copies"}
@@ -162,7 +160,7 @@ def test_gossip_and_moments_of_the_coordinators_algorithm_matter() -> None:
     assert "exchange_every" not in irrelevant(algorithm("fl-gan"), BASE)
 
 
-def test_how_strong_an_attack_is_matters_where_there_is_one() -> None:
+def test_how_strong_an_attack_is_matters_where_there_is_one():
     attacked = varied(BASE, {"attack.kind": "noise"})
     assert "attack.nodes" in irrelevant(algorithm("gossip"), BASE)
     for name, matters in (("gossip", True), ("md-gan", True), ("standalone", False)):
@@ -170,7 +168,7 @@ def test_how_strong_an_attack_is_matters_where_there_is_one() -> None:
         assert ({"attack.kind", "attack.nodes", "robust.generator"} <= spared) is not matters
 
 
-def test_one_period_replaces_the_other() -> None:
+def test_one_period_replaces_the_other():
     base = RunConfig(exchange_epochs=2.0)
     runs = plan(base, Grid(algorithms=("gossip",), vary={"exchange_every": (1, 5)}))
     assert [(p.config.exchange_every, p.config.exchange_epochs) for p in runs] == [
@@ -179,13 +177,13 @@ def test_one_period_replaces_the_other() -> None:
     ]
 
 
-VARIANTS: dict[str, dict[str, Any]] = {
+VARIANTS = {
     "rarely": {"algorithm": "gossip", "exchange_every": 50},
     "swap at random": {"algorithm": "gossip-swap", "swap": {"draw": "random"}},
 }
 
 
-def test_variants_stand_among_the_algorithms_with_settings_of_their_own() -> None:
+def test_variants_stand_among_the_algorithms_with_settings_of_their_own():
     base = RunConfig(exchange_epochs=2.0)
     grid = Grid(algorithms=("swap at random", "gossip", "rarely"), nodes=(4,), variants=VARIANTS)
     runs = plan(base, grid)
@@ -213,19 +211,19 @@ def test_variants_stand_among_the_algorithms_with_settings_of_their_own() -> Non
         ({"other": {"algorithm": "gossip"}}, "expected an algorithm or a variant"),
     ],
 )
-def test_a_variant_that_makes_no_sense_is_refused(variants: Any, told: str) -> None:
+def test_a_variant_that_makes_no_sense_is_refused(variants, told):
     with pytest.raises(ConfigError) as caught:
         names(algorithms=("mine",), variants=variants, vary={"partition": ("iid",)})
     assert told in str(caught.value)
 
 
 @pytest.mark.parametrize("name", ["gossip", "a,b", " "])
-def test_a_variant_has_a_name_that_algorithms_can_be_listed_with(name: str) -> None:
+def test_a_variant_has_a_name_that_algorithms_can_be_listed_with(name):
     with pytest.raises(ConfigError, match="a variant name that has no commas"):
         names(algorithms=(name,), variants={name: {"algorithm": "gossip"}})
 
 
-def test_overlays_keep_their_order_and_have_names_that_folders_may_have() -> None:
+def test_overlays_keep_their_order_and_have_names_that_folders_may_have():
     overlays = ("ring", "watts-strogatz:4,0.1", "my/file.json")
     assert names(algorithms=("gossip",), vary={"overlay": overlays}) == [
         "gossip-n10-overlay-ring-s0",
@@ -235,7 +233,7 @@ def test_overlays_keep_their_order_and_have_names_that_folders_may_have() -> Non
 
 
 @pytest.mark.slow
-def test_cells_are_put_in_order_whatever_order_they_came_in() -> None:
+def test_cells_are_put_in_order_whatever_order_they_came_in():
     vary = {"exchange.fanout": (1, 2), "train.loss": ("hinge", "lsgan")}
     cells = [p.cell for p in plan(BASE, Grid(nodes=(2, 3), seeds=(0, 1), vary=vary))]
     shuffled = sorted(cells, key=lambda cell: (cell.seed, cell.vary.get("exchange.fanout", 0)))
@@ -256,7 +254,7 @@ def test_cells_are_put_in_order_whatever_order_they_came_in() -> None:
         ({"vary": {"overlay": ("a:1", "a/1")}}, "`gossip-n10-overlay-a-1-s0`"),
     ],
 )
-def test_a_grid_that_makes_no_sense_is_refused(axes: dict[str, Any], told: str) -> None:
+def test_a_grid_that_makes_no_sense_is_refused(axes, told):
     with pytest.raises(ConfigError) as caught:
         names(**{"algorithms": ("gossip",), **axes})
     assert told in str(caught.value)
@@ -270,7 +268,7 @@ def test_a_grid_that_makes_no_sense_is_refused(axes: dict[str, Any], told: str) 
         Grid(algorithms=("standalone", "gossip"), nodes=(3,), vary={"overlay": ("star", "ring")}),
     ],
 )
-def test_the_axes_of_what_is_there(there: Grid) -> None:
+def test_the_axes_of_what_is_there(there):
     cells = tuple(planned.cell for planned in plan(BASE, there))
     assert grid_there(Manifest(vary=tuple(there.vary), cells=cells)) == there
 
@@ -286,7 +284,7 @@ def test_the_axes_of_what_is_there(there: Grid) -> None:
         ("overlay", (), "at least one value, got none - at --vary overlay"),
     ],
 )
-def test_a_wrong_value_is_told_with_its_key(key: str, values: tuple[Any, ...], told: str) -> None:
+def test_a_wrong_value_is_told_with_its_key(key, values, told):
     with pytest.raises(ConfigError) as caught:
         names(vary={key: values})
     assert told in str(caught.value)
@@ -294,7 +292,7 @@ def test_a_wrong_value_is_told_with_its_key(key: str, values: tuple[Any, ...], t
     assert ("put semicolons between values that hold commas" in str(caught.value)) == are_torn
 
 
-def test_one_generator_takes_no_last_step_in_a_grid() -> None:
+def test_one_generator_takes_no_last_step_in_a_grid():
     base = RunConfig(final="agree")
     planned = plan(base, Grid(algorithms=("gossip", "md-gan"), nodes=(4,)))
     assert [cell.config.final for cell in planned] == ["agree", "none"]
@@ -318,11 +316,11 @@ def test_one_generator_takes_no_last_step_in_a_grid() -> None:
         ("push-sum", "exchange.fanout", True),
     ],
 )
-def test_which_keys_of_an_exchange_matter(name: str, key: str, matters: bool) -> None:
+def test_which_keys_of_an_exchange_matter(name, key, matters):
     assert (key not in irrelevant(algorithm(name), BASE)) is matters
 
 
-def test_images_matter_to_those_who_learn_from_them() -> None:
+def test_images_matter_to_those_who_learn_from_them():
     """Replay needs exchanges; whoever sends images mixes no moments."""
     keys_of_images = {"replay.share", "replay.images", "replay.alone"}
     for name in ("standalone", "md-gan"):
@@ -346,16 +344,16 @@ def test_images_matter_to_those_who_learn_from_them() -> None:
         ("fl-gan", {"overlay": "ring", "fl.send": "deltas", "md.moves": False}, ["md.moves"]),
     ],
 )
-def test_what_is_set_for_nothing_is_told(name: str, given: dict[str, Any], told: list[str]) -> None:
+def test_what_is_set_for_nothing_is_told(name, given, told):
     assert unread(varied(BASE, {"algorithm": name, **given}), given) == told
 
 
-def shared(total: Any = 80, nodes: tuple[int, ...] = (5, 40), **more: Any) -> Grid:
+def shared(total=80, nodes=(5, 40), **more):
     variant = {"algorithm": "md-gan", "total_batch_size": total, **more}
     return Grid(algorithms=("shared",), nodes=nodes, variants={"shared": variant})
 
 
-def test_a_total_batch_size_is_shared_among_the_nodes() -> None:
+def test_a_total_batch_size_is_shared_among_the_nodes():
     assert [one.config.batch_size for one in plan(RunConfig(batch_size=3), shared())] == [16, 2]
 
 
@@ -368,7 +366,7 @@ def test_a_total_batch_size_is_shared_among_the_nodes() -> None:
         *((shared(total), "whole number") for total in (0, -80, 80.0, "80", True, {"a": 1})),
     ],
 )
-def test_a_total_batch_size_that_cannot_be_shared_is_refused(grid: Grid, told: str) -> None:
+def test_a_total_batch_size_that_cannot_be_shared_is_refused(grid, told):
     with pytest.raises(ConfigError, match=told):
         plan(BASE, grid)
 

@@ -1,28 +1,22 @@
 """Every figure of a comparison is drawn, whatever the runs came to."""
 
-from collections.abc import Callable, Iterable, Mapping
-from pathlib import Path
-from typing import Any
 from unittest.mock import MagicMock
 
 import numpy as np
 import pytest
-from matplotlib.axes import Axes
-from matplotlib.figure import Figure
 
 from p2pgan.comparison import pictures
 from p2pgan.comparison.curves import read_curve
-from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.pictures import STYLES, best, draw
 from p2pgan.comparison.read import read
 from p2pgan.paper import publish
 from p2pgan.record.schema import Consensus, Quality, Scores, VectorSent
-from tests.comparison.summaries import Add, summary
+from tests.comparison.summaries import summary
 
 pytestmark = pytest.mark.slow
 
 
-def drawn(directory: ComparisonDirectory) -> list[Path]:
+def drawn(directory):
     comparison = read(directory)
     curves = {
         group.key: [
@@ -34,14 +28,14 @@ def drawn(directory: ComparisonDirectory) -> list[Path]:
     return draw(comparison, curves, directory.figures)
 
 
-def names(paths: list[Path]) -> set[str]:
+def names(paths):
     for path in paths:
         assert path.read_bytes().startswith(b"\x89PNG\r\n\x1a\n")
         assert all(path.with_suffix(suffix).is_file() for suffix in (".pdf", ".svg", ".txt"))
     return {path.name for path in paths}
 
 
-def test_a_figure_for_each_question(comparison: ComparisonDirectory, add: Add) -> None:
+def test_a_figure_for_each_question(comparison, add):
     add("centralised", 1, summary=summary(30.0))
     for nodes in (2, 3):
         for seed in (0, 1):
@@ -51,9 +45,7 @@ def test_a_figure_for_each_question(comparison: ComparisonDirectory, add: Add) -
     assert {path.parent for path in paths} == {comparison.figures}
 
 
-def test_varied_keys_and_partitions_have_figures_of_their_own(
-    comparison: ComparisonDirectory, add: Add, figures: dict[str, Figure]
-) -> None:
+def test_varied_keys_and_partitions_have_figures_of_their_own(comparison, add, figures):
     add("centralised", 1, summary=summary(30.0))
     for partition in ("iid", "by-class"):
         add("gossip", 2, summary=summary(50.0), partition=partition, fanout=1)
@@ -67,9 +59,7 @@ def test_varied_keys_and_partitions_have_figures_of_their_own(
     assert len(found) == 2 * 4 + 2
 
 
-def test_more_partitions_than_styles_have_more_figures(
-    comparison: ComparisonDirectory, add: Add, figures: dict[str, Figure]
-) -> None:
+def test_more_partitions_than_styles_have_more_figures(comparison, add, figures):
     partitions = ["iid", *(f"by-class:{count}" for count in range(1, len(STYLES) + 1))]
     for partition in partitions:
         add("gossip", 2, summary=summary(50.0), partition=partition)
@@ -79,13 +69,11 @@ def test_more_partitions_than_styles_have_more_figures(
     assert key(figures["partitions-2"]) == ["gossip", partitions[-1]]
 
 
-def key(figure: Figure) -> list[str]:
+def key(figure):
     return [text.get_text() for text in figure.legends[0].get_texts()]
 
 
-def test_figures_are_a_column_wide_untitled_and_legible_without_color(
-    comparison: ComparisonDirectory, add: Add, figures: dict[str, Figure]
-) -> None:
+def test_figures_are_a_column_wide_untitled_and_legible_without_color(comparison, add, figures):
     for method in ("gossip", "fl-gan", "gosgd"):
         add(method, 2, summary=summary(50.0))
     drawn(comparison)
@@ -101,48 +89,41 @@ def test_figures_are_a_column_wide_untitled_and_legible_without_color(
     assert len(drawn_as) == 3
 
 
-def test_diverged_missing_and_lonely_runs_are_drawn(
-    comparison: ComparisonDirectory, add: Add
-) -> None:
+def test_diverged_missing_and_lonely_runs_are_drawn(comparison, add):
     add("gossip", 2, 0, summary=summary(None), fanout=1)
     add("gossip", 2, 0, fanout=2)
     assert "by-fanout.png" in names(drawn(comparison))
 
 
 @pytest.mark.always
-def test_without_a_run_there_is_no_figure(comparison: ComparisonDirectory, add: Add) -> None:
+def test_without_a_run_there_is_no_figure(comparison, add):
     add("gossip", 2)
     assert drawn(comparison) == []
 
 
-def test_the_pooled_algorithm_alone_has_the_figures_that_can_show_something(
-    comparison: ComparisonDirectory, add: Add
-) -> None:
+def test_the_pooled_algorithm_alone_has_the_figures_that_can_show_something(comparison, add):
     """It sends nothing, and has nobody to differ from."""
     add("centralised", 1, summary=summary(30.0))
     assert names(drawn(comparison)) == {"scores.png", "nodes.png"}
 
 
 @pytest.fixture
-def figures(monkeypatch: pytest.MonkeyPatch) -> dict[str, Figure]:
+def figures(monkeypatch):
     """What is saved, by name."""
-    kept: dict[str, Figure] = {}
+    kept = {}
 
-    def keep(figure: Figure, path: Path) -> None:
+    def keep(figure, path):
         kept[path.stem] = figure
 
     monkeypatch.setattr("p2pgan.comparison.panels.publish", keep)
     return kept
 
 
-Relog = Callable[[Cell, Iterable[tuple[str, object]]], None]
-
-
 @pytest.fixture
-def relog(comparison: ComparisonDirectory, write: Callable[..., None]) -> Relog:
+def relog(comparison, write):
     """Gives a run another log."""
 
-    def to(cell: Cell, lines: Iterable[tuple[str, object]]) -> None:
+    def to(cell, lines):
         path = comparison.run(cell).events
         path.unlink()
         write(path, lines)
@@ -150,9 +131,9 @@ def relog(comparison: ComparisonDirectory, write: Callable[..., None]) -> Relog:
     return to
 
 
-def of_seed(fids: Mapping[str, float | None], ms: float = 5.0, g: float = 1.0) -> list[Any]:
+def of_seed(fids, ms=5.0, g=1.0):
     """A log of one round of 10 iterations."""
-    when: dict[str, Any] = {"round": 1, "iterations": 10}
+    when = {"round": 1, "iterations": 10}
     scores = [
         (node, Scores(fid=fid, ms=None if fid is None else ms, samples=50, **when))
         for node, fid in fids.items()
@@ -160,17 +141,15 @@ def of_seed(fids: Mapping[str, float | None], ms: float = 5.0, g: float = 1.0) -
     return [*scores, ("", Consensus(g=g, d=1.0, **when))]
 
 
-def caption(figure: Figure) -> str:
+def caption(figure):
     return str(figure.get_label())
 
 
-def words(axes: Axes) -> list[str]:
+def words(axes):
     return [text.get_text() for text in axes.texts]
 
 
-def test_shared_axes_hold_what_every_panel_has(
-    comparison: ComparisonDirectory, add: Add, relog: Relog, figures: dict[str, Figure]
-) -> None:
+def test_shared_axes_hold_what_every_panel_has(comparison, add, relog, figures):
     """Also if a later one has the greatest."""
     for nodes, ms in ((2, 2.0), (3, 9.0)):
         cell = add("gossip", nodes, summary=summary(50.0))
@@ -185,12 +164,7 @@ def test_shared_axes_hold_what_every_panel_has(
 
 
 @pytest.mark.parametrize("periods", [(5, 5), (5, 20)])
-def test_consensus_is_told_in_iterations(
-    comparison: ComparisonDirectory,
-    add: Add,
-    figures: dict[str, Figure],
-    periods: tuple[int, int],
-) -> None:
+def test_consensus_is_told_in_iterations(comparison, add, figures, periods):
     for name, period in zip(("gossip", "standalone"), periods, strict=True):
         add(name, 2, summary={**summary(50.0), "exchange_every": period})
     drawn(comparison)
@@ -200,9 +174,7 @@ def test_consensus_is_told_in_iterations(
     assert all(tick == int(tick) for tick in axes.get_xticks())
 
 
-def test_zeros_stand_at_the_floor_of_a_logarithmic_axis(
-    comparison: ComparisonDirectory, add: Add, figures: dict[str, Figure]
-) -> None:
+def test_zeros_stand_at_the_floor_of_a_logarithmic_axis(comparison, add, figures):
     """The discriminators of the fixture have no distance."""
     add("gossip", 2, summary=summary(50.0))
     drawn(comparison)
@@ -216,11 +188,9 @@ def test_zeros_stand_at_the_floor_of_a_logarithmic_axis(
     figures["consensus"].canvas.draw()
 
 
-def test_what_a_last_step_left_is_a_diamond_in_the_key(
-    comparison: ComparisonDirectory, add: Add, relog: Relog, figures: dict[str, Figure]
-) -> None:
+def test_what_a_last_step_left_is_a_diamond_in_the_key(comparison, add, relog, figures):
     cell = add("gossip", 2, summary=summary(50.0))
-    left: dict[str, Any] = {"round": 4, "iterations": 10}
+    left = {"round": 4, "iterations": 10}
     lines = of_seed({"0": 50.0, "1": 60.0})
     lines += [(node, Scores(fid=20.0, ms=6.0, samples=50, **left)) for node in "01"]
     lines += [("0", VectorSent(peer="1", round=4, nets=["G"], bytes=2_000_000, exchange="x"))]
@@ -233,12 +203,10 @@ def test_what_a_last_step_left_is_a_diamond_in_the_key(
         assert key(figures[name]) == ["gossip", "after the last step"]
 
 
-def test_the_end_is_that_of_the_tables_with_its_sample_size(
-    comparison: ComparisonDirectory, add: Add, relog: Relog, figures: dict[str, Figure]
-) -> None:
+def test_the_end_is_that_of_the_tables_with_its_sample_size(comparison, add, relog, figures):
     thorough = {"fid": {"mean": 8.0}, "samples": 2000}
     cell = add("gossip", 2, summary={**summary(50.0), "quality": thorough}, fanout=1)
-    sizes: dict[str, Any] = {
+    sizes = {
         "samples": 2000,
         "compared": 5,
         "nearest_samples": 5,
@@ -257,9 +225,7 @@ def test_the_end_is_that_of_the_tables_with_its_sample_size(
         assert "; 50 samples" in caption(figures[name])
 
 
-def test_a_band_is_explained_where_there_is_one(
-    comparison: ComparisonDirectory, add: Add, figures: dict[str, Figure]
-) -> None:
+def test_a_band_is_explained_where_there_is_one(comparison, add, figures):
     add("gossip", 2, 0, summary=summary(50.0))
     drawn(comparison)
     assert not any("over seeds" in caption(figure) for figure in figures.values())
@@ -271,12 +237,8 @@ def test_a_band_is_explained_where_there_is_one(
 
 @pytest.mark.parametrize(("values", "style"), [((1, 2), "-"), (("ring", "star"), "None")])
 def test_bars_stand_side_by_side_and_only_numbers_are_joined(
-    comparison: ComparisonDirectory,
-    add: Add,
-    figures: dict[str, Figure],
-    values: tuple[object, ...],
-    style: str,
-) -> None:
+    comparison, add, figures, values, style
+):
     for value in values:
         for name in ("gossip", "fl-gan"):
             add(name, 2, summary=summary(50.0), key=value)
@@ -287,9 +249,7 @@ def test_bars_stand_side_by_side_and_only_numbers_are_joined(
     assert {line.get_linestyle() for line in lines} == {style}
 
 
-def test_a_diverged_run_is_called_so_in_every_figure(
-    comparison: ComparisonDirectory, add: Add, relog: Relog, figures: dict[str, Figure]
-) -> None:
+def test_a_diverged_run_is_called_so_in_every_figure(comparison, add, relog, figures):
     for value in (1, 2):
         cell = add("gossip", 2, summary=summary(None), fanout=value)
         relog(cell, of_seed({"0": None, "1": None}))
@@ -302,9 +262,7 @@ def test_a_diverged_run_is_called_so_in_every_figure(
         assert "nothing recorded" not in str(told) or name.startswith("consensus")
 
 
-def test_three_numbers_of_nodes_are_drawn_against_each_other(
-    comparison: ComparisonDirectory, add: Add, figures: dict[str, Figure]
-) -> None:
+def test_three_numbers_of_nodes_are_drawn_against_each_other(comparison, add, figures):
     add("centralised", 1, summary=summary(30.0))
     for nodes in (2, 3, 4):
         add("gossip", nodes, summary=summary(20.0 * nodes))
@@ -315,13 +273,13 @@ def test_three_numbers_of_nodes_are_drawn_against_each_other(
 
 
 @pytest.mark.always
-def test_the_best_are_those_that_nobody_beats_in_both() -> None:
+def test_the_best_are_those_that_nobody_beats_in_both():
     points = [(1.0, 90.0), (2.0, 95.0), (3.0, 40.0), (3.0, 50.0), (9.0, 40.0), (10.0, 10.0)]
     assert best(points) == [(1.0, 90.0), (3.0, 40.0), (10.0, 10.0)]
     assert best([]) == []
 
 
-def test_the_frontier_needs_two_methods_that_send(comparison, add, figures) -> None:
+def test_the_frontier_needs_two_methods_that_send(comparison, add, figures):
     add("centralised", 1, summary=summary(30.0))
     add("gossip", 2, summary=summary(50.0))
     drawn(comparison)
@@ -334,14 +292,14 @@ def test_the_frontier_needs_two_methods_that_send(comparison, add, figures) -> N
 
 
 @pytest.fixture
-def sketches(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[MagicMock]]:
+def sketches(monkeypatch):
     """The panels of each figure by its name. They draw nothing, and keep the calls they get."""
     kept = {}
 
-    def sketch(panels: int) -> MagicMock:
+    def sketch(panels):
         return MagicMock(axes=[MagicMock() for _ in range(panels)], get_figheight=lambda: 1)
 
-    def panels_of(inputs: Any, rows: int) -> tuple[MagicMock, list[Any]]:
+    def panels_of(inputs, rows):
         figure = sketch(rows * len(inputs.sizes))
         return figure, [figure.axes[at : at + rows] for at in range(0, len(figure.axes), rows)]
 
@@ -358,7 +316,7 @@ def sketches(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[MagicMock]]:
 
 
 @pytest.mark.always
-def test_each_panel_has_its_own_figures_on_its_own_axis(comparison, add, sketches) -> None:
+def test_each_panel_has_its_own_figures_on_its_own_axis(comparison, add, sketches):
     add("gossip", 2, summary=summary(50.0))
     drawn(comparison)
     sketches["scores"][-1].line.assert_called_once_with([(20, 50.5), (40, 25.5)])
@@ -371,7 +329,7 @@ def test_each_panel_has_its_own_figures_on_its_own_axis(comparison, add, sketche
 
 
 @pytest.mark.always
-def test_bars_of_a_setting_reach_from_the_best_seed_to_the_worst(comparison, add, sketches) -> None:
+def test_bars_of_a_setting_reach_from_the_best_seed_to_the_worst(comparison, add, sketches):
     add("centralised", 1, summary=summary(5.0))
     for seed, fid in enumerate((10.0, 20.0, 50.0)):
         add("gossip", 2, seed, summary=summary(fid), fanout=1)

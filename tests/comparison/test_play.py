@@ -8,16 +8,14 @@ import signal
 import sys
 import threading
 import types
-from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 import pytest
 import tomli_w
 
 from p2pgan.comparison import play as compare_module
-from p2pgan.comparison.directory import Cell, ComparisonDirectory
-from p2pgan.comparison.grid import Grid, PlannedRun, irrelevant, varied
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.grid import Grid, irrelevant, varied
 from p2pgan.comparison.play import LOCK, compare
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_tables
@@ -27,7 +25,6 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.run import simulate
-from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import Finished
 
 pytestmark = pytest.mark.slow
@@ -42,42 +39,42 @@ ALL = ["centralised-n1-s0", "gossip-n2-s0", "centralised-n1-s1", "gossip-n2-s1"]
 class Log:
     """Remembers what it is told."""
 
-    def __init__(self, on_round: Callable[[Simulation], None] = lambda _: None) -> None:
+    def __init__(self, on_round=lambda _: None):
         self.on_round = on_round
-        self.todo: list[str] = []
+        self.todo = []
         self.finished = -1
-        self.was_replaced: list[str] = []
-        self.was_started: list[str] = []
-        self.was_ended: list[str] = []
+        self.was_replaced = []
+        self.was_started = []
+        self.was_ended = []
 
-    def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
+    def planned(self, todo, finished):
         self.todo, self.finished = [planned.cell.run for planned in todo], finished
 
-    def replaced(self, cell: Cell) -> None:
+    def replaced(self, cell):
         self.was_replaced.append(cell.run)
 
-    def started(self, planned: PlannedRun) -> None:
+    def started(self, planned):
         self.was_started.append(planned.cell.run)
 
-    def on_interrupt(self) -> None:
+    def on_interrupt(self):
         raise AssertionError("nobody sent a signal")
 
-    def ended(self, planned: PlannedRun, summary: Mapping[str, Any]) -> None:
+    def ended(self, planned, summary):
         self.was_ended.append(summary["run"])
 
 
 @pytest.fixture
-def out(tmp_path: Path) -> Path:
+def out(tmp_path):
     return tmp_path / "out"
 
 
-def run(out: Path, grid: Grid = GRID, base: RunConfig = BASE, log: Log | None = None) -> Log:
+def run(out, grid=GRID, base=BASE, log=None):
     log = log or Log()
     assert not compare(base, grid, ComparisonDirectory(out), Path("no-data-needed"), log)
     return log
 
 
-def complaint(out: Path, grid: Grid = GRID, base: RunConfig = BASE) -> str:
+def complaint(out, grid=GRID, base=BASE):
     before = snapshot(out)
     with pytest.raises(P2PGanError) as caught:
         run(out, grid, base)
@@ -85,7 +82,7 @@ def complaint(out: Path, grid: Grid = GRID, base: RunConfig = BASE) -> str:
     return str(caught.value)
 
 
-def snapshot(out: Path) -> dict[str, bytes]:
+def snapshot(out):
     return {
         str(path): path.read_bytes()
         for path in sorted(out.rglob("*"))
@@ -93,7 +90,7 @@ def snapshot(out: Path) -> dict[str, bytes]:
     }
 
 
-def test_it_runs_every_cell_and_then_none_again(out: Path) -> None:
+def test_it_runs_every_cell_and_then_none_again(out):
     first = run(out)
     assert first.todo == first.was_started == first.was_ended == ALL
     there = snapshot(out)
@@ -105,7 +102,7 @@ def test_it_runs_every_cell_and_then_none_again(out: Path) -> None:
 @pytest.mark.parametrize("left", ["no summary", "nothing", "a torn one"])
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")
-def test_what_a_crash_left_is_replaced(out: Path, left: str) -> None:
+def test_what_a_crash_left_is_replaced(out, left):
     grid = Grid(algorithms=("centralised",))
     run(out, grid)
     there = ComparisonDirectory(out).run(ComparisonDirectory(out).read().cells[0])
@@ -121,14 +118,12 @@ def test_what_a_crash_left_is_replaced(out: Path, left: str) -> None:
 
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")
-def test_a_removal_that_was_interrupted_is_gone_on_with(
-    out: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_removal_that_was_interrupted_is_gone_on_with(out, monkeypatch):
     grid = Grid(algorithms=("centralised",))
     run(out, grid)
     (out / "runs/centralised-n1-s0/summary.json").unlink()
 
-    def interrupted(path: Path) -> None:
+    def interrupted(path):
         (path / "run.toml").unlink()
         raise KeyboardInterrupt
 
@@ -141,7 +136,7 @@ def test_a_removal_that_was_interrupted_is_gone_on_with(
 
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")
-def test_a_run_whose_summary_cannot_be_read_is_not_removed(out: Path) -> None:
+def test_a_run_whose_summary_cannot_be_read_is_not_removed(out):
     grid = Grid(algorithms=("centralised",))
     run(out, grid)
     summary = out / "runs/centralised-n1-s0/summary.json"
@@ -152,8 +147,8 @@ def test_a_run_whose_summary_cannot_be_read_is_not_removed(out: Path) -> None:
 
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")
-def test_more_seeds_nodes_algorithms_and_values_extend_it(out: Path) -> None:
-    def grid(**axes: Any) -> Grid:
+def test_more_seeds_nodes_algorithms_and_values_extend_it(out):
+    def grid(**axes):
         usual = {"algorithms": ("gossip",), "nodes": (2,), "vary": {"exchange.fanout": (1,)}}
         return Grid(**{**usual, **axes})
 
@@ -172,8 +167,8 @@ def test_more_seeds_nodes_algorithms_and_values_extend_it(out: Path) -> None:
 
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")
-def test_a_variant_has_the_same_settings_with_every_seed(out: Path) -> None:
-    def grid(seed: int, fanout: int) -> Grid:
+def test_a_variant_has_the_same_settings_with_every_seed(out):
+    def grid(seed, fanout):
         variants = {"mine": {"algorithm": "gossip", "exchange": {"fanout": fanout}}}
         return Grid(algorithms=("mine",), nodes=(2,), seeds=(seed,), variants=variants)
 
@@ -184,7 +179,7 @@ def test_a_variant_has_the_same_settings_with_every_seed(out: Path) -> None:
 
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")
-def test_an_algorithm_that_nobody_knows_is_refused(out: Path) -> None:
+def test_an_algorithm_that_nobody_knows_is_refused(out):
     run(out, Grid(algorithms=("centralised",)))
     path = out / "compare.toml"
     text = path.read_text().replace('algorithm = "centralised"', 'algorithm = "oldone"')
@@ -196,7 +191,7 @@ def test_an_algorithm_that_nobody_knows_is_refused(out: Path) -> None:
 
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")
-def test_rounding_is_not_the_machines_affair(out: Path) -> None:
+def test_rounding_is_not_the_machines_affair(out):
     grid = Grid(algorithms=("centralised",))
     run(out, grid)
     told = complaint(out, grid, varied(BASE, {"engine.precision": "tf32"}))
@@ -204,7 +199,7 @@ def test_rounding_is_not_the_machines_affair(out: Path) -> None:
 
 
 @pytest.mark.always
-def test_what_cannot_be_run_is_told_before_anything_is_written(out: Path) -> None:
+def test_what_cannot_be_run_is_told_before_anything_is_written(out):
     """Also if it is the last cell."""
     told = complaint(out, Grid(algorithms=("centralised", "gossip"), nodes=(2, 5000)))
     assert "in the run `gossip-n5000-s0`" in told
@@ -212,7 +207,7 @@ def test_what_cannot_be_run_is_told_before_anything_is_written(out: Path) -> Non
 
 
 @pytest.mark.always
-def test_a_folder_with_something_else_is_refused(out: Path) -> None:
+def test_a_folder_with_something_else_is_refused(out):
     out.mkdir()
     (out / "thesis.tex").write_text("years of work")
     assert f"at {out} " in complaint(out)
@@ -220,7 +215,7 @@ def test_a_folder_with_something_else_is_refused(out: Path) -> None:
 
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")
-def test_what_compare_has_not_made_is_never_removed(out: Path) -> None:
+def test_what_compare_has_not_made_is_never_removed(out):
     """A folder of somebody's, where a new cell would go; and one behind a link."""
     run(out, Grid(algorithms=("centralised",)))
     mine = out / "runs/gossip-n2-s0"
@@ -237,7 +232,7 @@ def test_what_compare_has_not_made_is_never_removed(out: Path) -> None:
 
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")
-def test_two_at_a_time_are_refused(out: Path) -> None:
+def test_two_at_a_time_are_refused(out):
     out.mkdir()
     with (out / LOCK).open("wb") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
@@ -246,10 +241,10 @@ def test_two_at_a_time_are_refused(out: Path) -> None:
 
 
 @pytest.mark.always
-def test_without_fcntl_it_locks_as_windows_does(out: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    locked: list[int] = []
+def test_without_fcntl_it_locks_as_windows_does(out, monkeypatch):
+    locked = []
 
-    def locking(descriptor: int, mode: int, size_bytes: int) -> None:
+    def locking(descriptor, mode, size_bytes):
         if locked:
             raise PermissionError(errno.EACCES, "Permission denied")
         locked.append(size_bytes)
@@ -271,16 +266,14 @@ def test_without_fcntl_it_locks_as_windows_does(out: Path, monkeypatch: pytest.M
     threading.current_thread() is not threading.main_thread(), reason="signals need the main thread"
 )
 @pytest.mark.parametrize(("number", "is_cut_short"), [(1, True), (3, False)])
-def test_a_signal_after_the_last_round_of_a_run_ends_it_too(
-    out: Path, monkeypatch: pytest.MonkeyPatch, number: int, is_cut_short: bool
-) -> None:
+def test_a_signal_after_the_last_round_of_a_run_ends_it_too(out, monkeypatch, number, is_cut_short):
     """The run is whole; what follows is not run, if anything does."""
 
     class Warned(Log):
-        def on_interrupt(self) -> None:
+        def on_interrupt(self):
             self.was_replaced.append("told")
 
-    def signalled(simulation: Lockstep, reason: str) -> None:
+    def signalled(simulation, reason):
         if simulation.directory.path.name == ALL[number]:
             signal.raise_signal(signal.SIGINT)
         usual(simulation, reason)
@@ -296,9 +289,9 @@ def test_a_signal_after_the_last_round_of_a_run_ends_it_too(
 
 @pytest.mark.always
 @pytest.mark.usefixtures("stops")
-def test_an_interrupt_between_runs_ends_it_too(out: Path) -> None:
+def test_an_interrupt_between_runs_ends_it_too(out):
     class Impatient(Log):
-        def started(self, planned: PlannedRun) -> None:
+        def started(self, planned):
             raise KeyboardInterrupt
 
     assert compare(BASE, GRID, ComparisonDirectory(out), Path(), Impatient())
@@ -306,7 +299,7 @@ def test_an_interrupt_between_runs_ends_it_too(out: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["standalone", "fl-gan", "centralised"])
-def test_what_a_grid_leaves_at_its_base_value_changes_no_run(tmp_path: Path, name: str) -> None:
+def test_what_a_grid_leaves_at_its_base_value_changes_no_run(tmp_path, name):
     """Else a comparison would show one run under settings that it did not have."""
     others = {
         "exchange_every": 4,
@@ -358,7 +351,7 @@ ONE = Grid(algorithms=("gossip",), nodes=(2,))
 
 
 @pytest.mark.always
-def test_only_the_interrupted_and_the_missing_runs_are_trained_again(out: Path, stops) -> None:
+def test_only_the_interrupted_and_the_missing_runs_are_trained_again(out, stops):
     log = Log()
     stops.add(ALL[1])
     assert compare(BASE, GRID, ComparisonDirectory(out), Path(), log)
@@ -371,7 +364,7 @@ def test_only_the_interrupted_and_the_missing_runs_are_trained_again(out: Path, 
 
 
 @pytest.mark.always
-def test_a_new_seed_on_another_machine_keeps_the_earlier_runs(out: Path, stops) -> None:
+def test_a_new_seed_on_another_machine_keeps_the_earlier_runs(out, stops):
     run(out, ONE)
     other = varied(BASE, {"device": "auto", "engine.threads": 2, "daemon.wait_s": 3})
     log = run(out, Grid(algorithms=("gossip",), nodes=(2,), seeds=(1,)), other)
@@ -380,7 +373,7 @@ def test_a_new_seed_on_another_machine_keeps_the_earlier_runs(out: Path, stops) 
 
 
 @pytest.mark.always
-def test_runs_with_other_settings_are_never_mixed_in(out: Path, stops) -> None:
+def test_runs_with_other_settings_are_never_mixed_in(out, stops):
     run(out, ONE)
     later = Grid(algorithms=("gossip",), nodes=(2,), seeds=(1,))
     assert "`iterations` from `4` to `6`" in complaint(out, later, varied(BASE, {"iterations": 6}))
@@ -393,7 +386,7 @@ def test_runs_with_other_settings_are_never_mixed_in(out: Path, stops) -> None:
 
 @pytest.mark.always
 @pytest.mark.parametrize(("seed", "name"), [(0, "notes.txt"), (1, "run.toml")])
-def test_a_users_files_in_the_place_of_a_run_are_kept(out: Path, stops, seed, name) -> None:
+def test_a_users_files_in_the_place_of_a_run_are_kept(out, stops, seed, name):
     run(out, ONE)
     place = out / f"runs/gossip-n2-s{seed}"
     shutil.rmtree(place, ignore_errors=True)

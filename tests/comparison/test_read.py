@@ -2,24 +2,20 @@
 
 import json
 import math
-from collections.abc import Callable
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
 from p2pgan.api.releasing import sampler_for_figure
-from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
-from p2pgan.comparison.read import GridResults, Group, fits, labeled, read
+from p2pgan.comparison.directory import Cell, Manifest
+from p2pgan.comparison.read import GridResults, fits, labeled, read
 from p2pgan.comparison.results import write_results
 from p2pgan.comparison.tables import to_markdown
 from p2pgan.errors import RecordError
 from tests.comparison.summaries import summary as whole_summary
 
-Add = Callable[..., Cell]
 
-
-def summary(fid: float | None, **more: Any) -> dict[str, Any]:
+def summary(fid, **more):
     spread = {"mean": fid, "std": 1.0, "min": fid, "max": fid, "samples": 50}
     return {
         "model": "mlp-digits",
@@ -32,12 +28,12 @@ def summary(fid: float | None, **more: Any) -> dict[str, Any]:
     }
 
 
-def only(comparison: GridResults) -> Group:
+def only(comparison):
     [group] = comparison.groups
     return group
 
 
-def test_medians_are_over_seeds(comparison: ComparisonDirectory, add: Add) -> None:
+def test_medians_are_over_seeds(comparison, add):
     for seed, fid in enumerate([30.0, 10.0, 23.0]):
         add("gossip", 3, seed, summary=summary(fid))
     found = read(comparison)
@@ -47,9 +43,7 @@ def test_medians_are_over_seeds(comparison: ComparisonDirectory, add: Add) -> No
     assert (median.median, median.min, median.max, median.runs) == (23.0, 10.0, 30.0, 3)
 
 
-def test_figures_are_those_that_do_not_depend_on_the_machine(
-    comparison: ComparisonDirectory, add: Add
-) -> None:
+def test_figures_are_those_that_do_not_depend_on_the_machine(comparison, add):
     add("gossip", 3, summary=summary(10.0))
     found = read(comparison)
     assert found.rows[0].figures["traffic.messages_per_node"] == 4
@@ -58,7 +52,7 @@ def test_figures_are_those_that_do_not_depend_on_the_machine(
     assert not any("_s" in figure or "speed" in figure for figure in found.figures)
 
 
-def test_a_diverged_run_counts_and_is_told(comparison: ComparisonDirectory, add: Add) -> None:
+def test_a_diverged_run_counts_and_is_told(comparison, add):
     add("gossip", 3, 0, summary=summary(10.0))
     add("gossip", 3, 1, summary=summary(math.nan))
     group = only(read(comparison))
@@ -69,7 +63,7 @@ def test_a_diverged_run_counts_and_is_told(comparison: ComparisonDirectory, add:
     assert (median.median, median.runs) == (10.0, 1)
 
 
-def test_what_is_not_whole_is_in_no_median(comparison: ComparisonDirectory, add: Add) -> None:
+def test_what_is_not_whole_is_in_no_median(comparison, add):
     add("gossip", 3, 0, summary=summary(10.0))
     add("gossip", 3, 1, summary=summary(99.0, interrupted=True))
     add("gossip", 3, 2)
@@ -81,9 +75,7 @@ def test_what_is_not_whole_is_in_no_median(comparison: ComparisonDirectory, add:
     assert group.median("quality.fid.mean") is None
 
 
-def test_the_thorough_measurement_is_what_the_end_is_judged_by(
-    comparison: ComparisonDirectory, add: Add
-) -> None:
+def test_the_thorough_measurement_is_what_the_end_is_judged_by(comparison, add):
     quality = {"samples": 10_000, "fid": {"mean": 7.0, "std": 0.5}, "real": {"fid": 2.0}}
     add("gossip", 3, 0, summary=summary(10.0, quality=quality, final=None))
     found = read(comparison)
@@ -93,7 +85,7 @@ def test_the_thorough_measurement_is_what_the_end_is_judged_by(
     assert not any(figure.startswith("final") for figure in found.figures)
 
 
-def test_what_differs_in_the_code_is_told(comparison: ComparisonDirectory, add: Add) -> None:
+def test_what_differs_in_the_code_is_told(comparison, add):
     for seed, torch in enumerate(["2.4", "2.5", "2.4", "2.6"]):
         cell = add("gossip", 3, seed, summary=summary(10.0, interrupted=seed == 3))
         about = f'[run]\nname = "{seed}"\ncommit = "abc"\n[run.versions]\ntorch = "{torch}"'
@@ -104,7 +96,7 @@ def test_what_differs_in_the_code_is_told(comparison: ComparisonDirectory, add: 
     assert len(read(comparison).rows) == 4
 
 
-def test_axes_values_and_combinations(comparison: ComparisonDirectory, add: Add) -> None:
+def test_axes_values_and_combinations(comparison, add):
     add("standalone", 10, overlay="ring")
     add("gossip", 10, overlay="ring", fanout=10)
     add("gossip", 2, overlay="star", fanout=2)
@@ -118,13 +110,13 @@ def test_axes_values_and_combinations(comparison: ComparisonDirectory, add: Add)
     assert [group.algorithm for group in groups] == ["standalone"]
 
 
-def test_a_key_that_does_not_matter_fits_any_value() -> None:
+def test_a_key_that_does_not_matter_fits_any_value():
     assert fits({}, {"fanout": 2})
     assert fits({"fanout": 2}, {"fanout": 2, "overlay": "ring"})
     assert not fits({"fanout": 1}, {"fanout": 2})
 
 
-def test_no_comparison(comparison: ComparisonDirectory) -> None:
+def test_no_comparison(comparison):
     with pytest.raises(RecordError, match="no such folder"):
         read(comparison)
 

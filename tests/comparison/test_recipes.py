@@ -1,7 +1,5 @@
 """Every recipe is a configuration that can be run, and a grid."""
 
-from pathlib import Path
-
 import pytest
 
 from p2pgan.comparison.grid import Recipe, names, plan, recipe
@@ -22,13 +20,13 @@ PROMISED = {
 """Scripts rely on these names."""
 
 
-def test_the_recipes_are_these() -> None:
+def test_the_recipes_are_these():
     assert set(names()) == PROMISED
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(PROMISED))
-def test_it_says_what_it_is_and_how_large(name: str) -> None:
+def test_it_says_what_it_is_and_how_large(name):
     found = recipe(name)
     about = found.about_it()
     assert about["about"].endswith(".")
@@ -37,7 +35,7 @@ def test_it_says_what_it_is_and_how_large(name: str) -> None:
     assert found.config.model is None or model(found.config.model)
 
 
-def test_chapter_4_is_of_full_size() -> None:
+def test_chapter_4_is_of_full_size():
     """Section 4.2 of the thesis."""
     found = recipe("chapter4")
     assert (found.config.dataset, found.config.model) == ("mnist", "cnn-mnist-ch4")
@@ -45,7 +43,7 @@ def test_chapter_4_is_of_full_size() -> None:
     assert (found.grid.nodes, len(found.grid.seeds)) == ((1, 2, 10, 100), 3)
 
 
-def test_chapter_5_is_of_full_size() -> None:
+def test_chapter_5_is_of_full_size():
     """Section 5.3.1 of the thesis, but for k = n, which it leaves out as well."""
     found = recipe("chapter5")
     assert (found.config.dataset, found.config.model) == ("mnist", "mlp-mnist")
@@ -54,7 +52,7 @@ def test_chapter_5_is_of_full_size() -> None:
     assert found.grid.vary["batch_size"] == (10, 100)
 
 
-def test_all_workers_but_the_last_are_lost_on_time() -> None:
+def test_all_workers_but_the_last_are_lost_on_time():
     """Figure 5.6: one every `I / n` iterations."""
     found = recipe("chapter5-faults")
     n = found.config.md.discriminators
@@ -63,14 +61,14 @@ def test_all_workers_but_the_last_are_lost_on_time() -> None:
 
 
 @pytest.mark.parametrize("name", ["chapter4", "chapter4-small", "chapter4-by-class"])
-def test_its_twin_needs_no_download(name: str) -> None:
+def test_its_twin_needs_no_download(name):
     ours, twin = recipe(name), recipe(f"{name}-digits")
     assert twin.config.dataset == "digits"
     assert twin.config.partition == ours.config.partition
     assert twin.grid.algorithms == ours.grid.algorithms
 
 
-def test_a_file_of_ones_own_is_a_recipe(tmp_path: Path) -> None:
+def test_a_file_of_ones_own_is_a_recipe(tmp_path):
     path = tmp_path / "mine.toml"
     path.write_text("""
         nodes = 4
@@ -88,7 +86,7 @@ def test_a_file_of_ones_own_is_a_recipe(tmp_path: Path) -> None:
     ]
 
 
-def test_an_unknown_name_is_told_the_nearest() -> None:
+def test_an_unknown_name_is_told_the_nearest():
     with pytest.raises(ConfigError, match="did you mean `quickstart`"):
         recipe("quickstrat")
 
@@ -96,14 +94,14 @@ def test_an_unknown_name_is_told_the_nearest() -> None:
 @pytest.mark.parametrize(
     "text", ["seed = 1", "[recipe]\ngrid = 3", '[recipe]\nabout = "x"\n[recipe.grid]\nnods = [1]']
 )
-def test_a_file_that_is_no_recipe_is_refused(tmp_path: Path, text: str) -> None:
+def test_a_file_that_is_no_recipe_is_refused(tmp_path, text):
     path = tmp_path / "mine.toml"
     path.write_text(text)
     with pytest.raises(ConfigError, match=r"mine.toml: recipe"):
         Recipe(path)
 
 
-def test_on_celeba_each_competitor_has_its_own_settings() -> None:
+def test_on_celeba_each_competitor_has_its_own_settings():
     """Those of the thesis's figure 5.7."""
     found = recipe("chapter5-celeba")
     told = {

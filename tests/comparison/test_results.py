@@ -13,7 +13,7 @@ from p2pgan.comparison.play import compare
 from p2pgan.comparison.results import write_results
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.record.rundir import Log, skimmed_gulps
+from p2pgan.record.rundir import skimmed_gulps
 from p2pgan.views import summary as reading_of_logs
 from tests.comparison.summaries import summary
 
@@ -29,18 +29,18 @@ TABLES = ("md", "csv", "json")
 class Silent:
     """Is told everything, and says nothing."""
 
-    def __getattr__(self, name: str) -> object:
+    def __getattr__(self, name):
         return lambda *told: None
 
 
-def made(path: Path) -> ComparisonDirectory:
+def made(path):
     directory = ComparisonDirectory(path)
     compare(BASE, GRID, directory, Path("no-data-needed"), Silent())  # type: ignore[arg-type]
     return directory
 
 
 @pytest.fixture(scope="module")
-def directory(tmp_path_factory: pytest.TempPathFactory) -> ComparisonDirectory:
+def directory(tmp_path_factory):
     return made(tmp_path_factory.mktemp("comparison"))
 
 
@@ -49,7 +49,7 @@ def results(directory):
     return write_results(directory, sampler_for_figure)
 
 
-def test_tables_and_figures_are_written_and_named(directory, results) -> None:
+def test_tables_and_figures_are_written_and_named(directory, results):
     names = {str(path.relative_to(directory.path)) for path in results.paths}
     figures = {f"figures/{name}.png" for name in ("scores", "nodes", "traffic", "consensus")}
     assert names == {*(f"table.{suffix}" for suffix in TABLES), *figures, "figures/samples-n2.png"}
@@ -59,13 +59,11 @@ def test_tables_and_figures_are_written_and_named(directory, results) -> None:
 
 
 @pytest.mark.usefixtures("unrendered")
-def test_each_log_is_read_once(
-    directory: ComparisonDirectory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_each_log_is_read_once(directory, monkeypatch):
     """Of a long run, that takes longer than the drawing."""
-    was_read: list[str] = []
+    was_read = []
 
-    def reading(log: Log):
+    def reading(log):
         was_read.append(str(log))
         return skimmed_gulps(log)
 
@@ -74,9 +72,7 @@ def test_each_log_is_read_once(
     assert sorted(was_read) == sorted(str(directory.run(c)) for c in directory.read().cells)
 
 
-def test_the_same_grid_twice_gives_the_same_tables_byte_for_byte(
-    directory: ComparisonDirectory, tmp_path: Path, results
-) -> None:
+def test_the_same_grid_twice_gives_the_same_tables_byte_for_byte(directory, tmp_path, results):
     again = made(tmp_path / "again")
     write_results(again, sampler_for_figure)
     for suffix in TABLES:
@@ -87,9 +83,7 @@ def test_the_same_grid_twice_gives_the_same_tables_byte_for_byte(
 
 
 @pytest.fixture
-def damaged(
-    directory: ComparisonDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> ComparisonDirectory:
+def damaged(directory, tmp_path, monkeypatch):
     """A copy, whose samples alone are drawn, and not rendered."""
     monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *drawn: [])
     monkeypatch.setattr("p2pgan.comparison.results.publish", lambda figure, path: None)
@@ -99,7 +93,7 @@ def damaged(
     return there
 
 
-def test_a_generator_that_is_not_released_has_a_blank_row(damaged, monkeypatch) -> None:
+def test_a_generator_that_is_not_released_has_a_blank_row(damaged, monkeypatch):
     def released(run, nodes, seed):
         return sampler_for_figure(run, nodes, seed) if run.config.nodes == 1 else None
 
@@ -118,9 +112,7 @@ def test_a_generator_that_is_not_released_has_a_blank_row(damaged, monkeypatch) 
         *[("nodes/?/checkpoint.safetensors", True), ("nodes/?/checkpoint.safetensors", False)],
     ],
 )
-def test_a_damaged_run_is_in_the_tables_and_in_no_figure_that_needs_it(
-    damaged: ComparisonDirectory, name: str, is_gone: bool
-) -> None:
+def test_a_damaged_run_is_in_the_tables_and_in_no_figure_that_needs_it(damaged, name, is_gone):
     for broken in list((damaged.path / "runs/gossip-n2-s0").glob(name)):
         broken.unlink()
         if not is_gone:
@@ -135,7 +127,7 @@ def test_a_damaged_run_is_in_the_tables_and_in_no_figure_that_needs_it(
     assert damaged.figures / "samples-n2.png" in results.paths
 
 
-def test_a_damaged_run_is_trained_again_once_it_is_removed(damaged: ComparisonDirectory) -> None:
+def test_a_damaged_run_is_trained_again_once_it_is_removed(damaged):
     whole = write_results(damaged, sampler_for_figure).json
     there = damaged.path / "runs/gossip-n2-s0"
     (there / "run.toml").unlink()
@@ -147,7 +139,7 @@ def test_a_damaged_run_is_trained_again_once_it_is_removed(damaged: ComparisonDi
 
 
 @pytest.mark.parametrize("kept", [0, 0.5])
-def test_a_log_that_was_cut_is_a_damaged_one(damaged: ComparisonDirectory, kept: float) -> None:
+def test_a_log_that_was_cut_is_a_damaged_one(damaged, kept):
     for cell in damaged.read().cells:
         events = damaged.run(cell).events
         lines = events.read_bytes().splitlines(keepends=True)

@@ -4,27 +4,23 @@ import csv
 import io
 import json
 import math
-from collections.abc import Callable
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
+from p2pgan.comparison.directory import Manifest
 from p2pgan.comparison.read import read
 from p2pgan.comparison.tables import overview, to_csv, to_document, to_markdown
 
-Add = Callable[..., Cell]
 
-
-def scores(fid: float, std: float = 1.0) -> dict[str, Any]:
+def scores(fid, std=1.0):
     return {
         "fid": {"mean": fid, "std": std, "min": fid, "max": fid, "samples": 500},
         "ms": {"mean": 5.0, "std": 0.1, "min": 5.0, "max": 5.0, "samples": 500},
     }
 
 
-def summary(fid: float, **more: Any) -> dict[str, Any]:
+def summary(fid, **more):
     settings = {
         "model": "mlp-digits",
         "dataset": "digits",
@@ -38,7 +34,7 @@ def summary(fid: float, **more: Any) -> dict[str, Any]:
 
 
 @pytest.fixture
-def grid(comparison: ComparisonDirectory, add: Add) -> ComparisonDirectory:
+def grid(comparison, add):
     """Two seeds of three algorithms: one diverges once, one always, one is not finished."""
     for seed in (0, 1):
         add("centralised", 1, seed, summary=summary(40.0 + seed))
@@ -49,14 +45,14 @@ def grid(comparison: ComparisonDirectory, add: Add) -> ComparisonDirectory:
     return comparison
 
 
-def rows(markdown: str, title: str) -> list[list[str]]:
+def rows(markdown, title):
     """Cells of the first table below a title."""
     text = markdown.partition(title)[2].partition("\n\n|")[2].partition("\n\n")[0]
     lines = ("|" + text).strip().splitlines()
     return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines]
 
 
-def test_the_pivot_has_algorithms_by_nodes(grid: ComparisonDirectory) -> None:
+def test_the_pivot_has_algorithms_by_nodes(grid):
     header, _, *body = rows(to_markdown(read(grid)), "## FID at the end, on 500 samples")
     assert header == ["", "n = 1", "n = 3"]
     assert body == [
@@ -68,9 +64,7 @@ def test_the_pivot_has_algorithms_by_nodes(grid: ComparisonDirectory) -> None:
     ]
 
 
-def test_a_median_says_how_many_seeds_it_is_without(
-    comparison: ComparisonDirectory, add: Add
-) -> None:
+def test_a_median_says_how_many_seeds_it_is_without(comparison, add):
     for fanout in (1, 2):
         add("gossip", 3, 0, summary=summary(40.0), fanout=fanout)
         add("gossip", 3, 1, summary=summary(99.0, interrupted=True), fanout=fanout)
@@ -83,7 +77,7 @@ def test_a_median_says_how_many_seeds_it_is_without(
     assert rows(text, "## All figures")[2][3:5] == ["1 of 4", "40"]
 
 
-def test_the_grid_in_words_comes_first(grid: ComparisonDirectory) -> None:
+def test_the_grid_in_words_comes_first(grid):
     text = to_markdown(read(grid))
     assert text.startswith(
         "# Comparison\n\n- `mlp-digits` on digits, iid, overlay `ring`, 40 iterations, an exchange "
@@ -94,16 +88,14 @@ def test_the_grid_in_words_comes_first(grid: ComparisonDirectory) -> None:
     assert overview(read(grid)) in text
 
 
-def first_line(comparison: ComparisonDirectory, vary: tuple[str, ...] = (), **base: Any) -> str:
+def first_line(comparison, vary=(), **base):
     manifest = comparison.read()
     usual = {"overlay": "ring", "iterations": 40, "partition": "iid", "train": {"loss": "hinge"}}
     comparison.write(Manifest(vary=vary, cells=manifest.cells, base={**usual, **base}))
     return to_markdown(read(comparison)).splitlines()[2]
 
 
-def test_only_what_is_the_same_in_all_runs_is_told_of_them_all(
-    comparison: ComparisonDirectory, add: Add
-) -> None:
+def test_only_what_is_the_same_in_all_runs_is_told_of_them_all(comparison, add):
     add("gossip", 2, summary=summary(40.0, exchange_every=10))
     add("gossip", 4, summary=summary(40.0, exchange_every=5, model="other"))
     told = "- digits, iid, overlay `ring`, 40 iterations"
@@ -112,16 +104,14 @@ def test_only_what_is_the_same_in_all_runs_is_told_of_them_all(
     assert told.endswith("`images` 90, `exchange_epochs` 0.1, `final` agree, `train.loss` hinge")
 
 
-def test_what_a_varied_key_replaces_and_the_machine_are_not_told(
-    comparison: ComparisonDirectory, add: Add
-) -> None:
+def test_what_a_varied_key_replaces_and_the_machine_are_not_told(comparison, add):
     add("gossip", 2, summary=summary(40.0))
     vary = ("exchange_every", "train.loss")
     told = first_line(comparison, vary, exchange_epochs=2.0, device="cpu", engine={"threads": 2})
     assert told == "- `mlp-digits` on digits, iid, overlay `ring`, 40 iterations"
 
 
-def test_all_figures_have_a_row_per_cell(grid: ComparisonDirectory) -> None:
+def test_all_figures_have_a_row_per_cell(grid):
     header, _, *body = rows(to_markdown(read(grid)), "## All figures")
     assert header[:5] == ["algorithm", "nodes", "runs", "FID", "sd of FID"]
     assert header[-1] == "bytes per node"
@@ -133,7 +123,7 @@ def test_all_figures_have_a_row_per_cell(grid: ComparisonDirectory) -> None:
     assert by_name["standalone"][2] == "0 of 2"
 
 
-def test_csv_has_a_row_per_run(grid: ComparisonDirectory) -> None:
+def test_csv_has_a_row_per_run(grid):
     table = list(csv.DictReader(io.StringIO(to_csv(read(grid)))))
     assert len(table) == 10
     by_run = {row["run"]: row for row in table}
@@ -143,7 +133,7 @@ def test_csv_has_a_row_per_run(grid: ComparisonDirectory) -> None:
     assert by_run["standalone-n3-s0"]["state"] == "missing"
 
 
-def test_json_has_medians_and_runs(grid: ComparisonDirectory) -> None:
+def test_json_has_medians_and_runs(grid):
     document = json.loads(to_document(read(grid)))
     first, second = document["cells"][:2]
     assert first["figures"]["scores.fid.mean"] == {"median": 40.5, "min": 40, "max": 41, "runs": 2}
@@ -152,9 +142,7 @@ def test_json_has_medians_and_runs(grid: ComparisonDirectory) -> None:
     assert second["runs"][0]["figures"]["scores.fid.mean"] is None
 
 
-def test_values_of_a_varied_key_stand_side_by_side(
-    comparison: ComparisonDirectory, add: Add
-) -> None:
+def test_values_of_a_varied_key_stand_side_by_side(comparison, add):
     add("standalone", 3, summary=summary(300.0))
     for fanout in (4, 1):
         for overlay in ("ring", "star"):
@@ -172,9 +160,7 @@ def test_values_of_a_varied_key_stand_side_by_side(
     assert "overlay `ring`" not in text
 
 
-def test_one_algorithm_of_one_size_is_told_by_what_varies(
-    comparison: ComparisonDirectory, add: Add
-) -> None:
+def test_one_algorithm_of_one_size_is_told_by_what_varies(comparison, add):
     """By algorithm and nodes there would be a table of one cell for each combination."""
     for kind in ("none", "noise"):
         for rule in ("mean", "median"):
@@ -187,7 +173,7 @@ def test_one_algorithm_of_one_size_is_told_by_what_varies(
     assert text.count("## ") == 1
 
 
-def test_the_last_step_is_shown_before_and_after(comparison: ComparisonDirectory, add: Add) -> None:
+def test_the_last_step_is_shown_before_and_after(comparison, add):
     final = {
         "step": "agree",
         "rounds": 9,
@@ -207,9 +193,7 @@ def test_the_last_step_is_shown_before_and_after(comparison: ComparisonDirectory
     assert body == [["gossip", "3", "9", "3", *told], ["fl-gan", "3", "9", "-", *told]]
 
 
-def test_the_thorough_measurement_has_its_sample_size(
-    comparison: ComparisonDirectory, add: Add
-) -> None:
+def test_the_thorough_measurement_has_its_sample_size(comparison, add):
     quality = {
         "samples": 10_000,
         "fid": {"mean": 7.0, "std": 0.5},
@@ -229,7 +213,7 @@ def test_the_thorough_measurement_has_its_sample_size(
     assert "last step too, are over 2 of 5, 2 of 9 nodes." in to_markdown(read(comparison))
 
 
-def test_one_node_has_no_spread_and_no_distance(comparison: ComparisonDirectory, add: Add) -> None:
+def test_one_node_has_no_spread_and_no_distance(comparison, add):
     distances = {"consensus": {"g": 0.0, "d": 0.0}}
     add("centralised", 1, summary=summary(40.0, **distances))
     add("fl-gan", 3, summary=summary(50.0, **distances))
@@ -241,7 +225,7 @@ def test_one_node_has_no_spread_and_no_distance(comparison: ComparisonDirectory,
         assert by_title[title][0] == "-" != by_title[title][1]
 
 
-def test_the_last_row_is_of_real_images(comparison: ComparisonDirectory, add: Add) -> None:
+def test_the_last_row_is_of_real_images(comparison, add):
     add("gossip", 3, 0, summary=summary(40.0, real={"fid": 9.0, "ms": 9.5, "samples": 400}))
     header, *_, last = rows(to_markdown(read(comparison)), "## All figures")
     found = dict(zip(header, last, strict=True))
@@ -262,9 +246,7 @@ def test_the_last_row_is_of_real_images(comparison: ComparisonDirectory, add: Ad
 
 @pytest.mark.sampled
 @pytest.mark.parametrize(("seeds", "is_told"), [(1, False), (2, True), (3, False), (4, True)])
-def test_the_middle_of_an_even_number_is_told(
-    comparison: ComparisonDirectory, add: Add, seeds: int, is_told: bool
-) -> None:
+def test_the_middle_of_an_even_number_is_told(comparison, add, seeds, is_told):
     for seed in range(seeds):
         add("gossip", 3, seed, summary=summary(40.0))
     text = to_markdown(read(comparison))
@@ -272,7 +254,7 @@ def test_the_middle_of_an_even_number_is_told(
     assert "`docs/methods/scores.md`" in text
 
 
-def test_what_a_coordinator_sends_is_told(comparison: ComparisonDirectory, add: Add) -> None:
+def test_what_a_coordinator_sends_is_told(comparison, add):
     told = "fl-gan: messages and bytes per node include the coordinator"
     add("gossip", 3, summary=summary(40.0))
     assert told not in to_markdown(read(comparison))
@@ -280,7 +262,7 @@ def test_what_a_coordinator_sends_is_told(comparison: ComparisonDirectory, add: 
     assert told in to_markdown(read(comparison))
 
 
-def test_the_report_says_how_a_variant_differs(comparison: ComparisonDirectory, add: Add) -> None:
+def test_the_report_says_how_a_variant_differs(comparison, add):
     add("gossip", 3, summary=summary(50.0))
     comparison.write(replace(comparison.read(), variants={"gossip": {"fanout": 2}}))
     assert "- gossip: `fanout` 2" in to_markdown(read(comparison))

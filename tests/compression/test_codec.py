@@ -4,13 +4,13 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.compression.formats import VALUES_AT_ONCE, Codec, Name
+from p2pgan.compression.formats import VALUES_AT_ONCE, Codec
 
-NAMES: tuple[Name, ...] = ("float32", "bfloat16", "int8")
+NAMES = ("float32", "bfloat16", "int8")
 TRAINED, SIZE = 700, 710
 
 
-def networks(codec: Codec, seed: int = 0) -> torch.Tensor:
+def networks(codec, seed=0):
     """Two vectors; second moments, if there are any, of squares."""
     rng = np.random.default_rng(seed)
     values_NE = torch.from_numpy(rng.normal(0, 0.05, (2, codec.values)).astype(np.float32))
@@ -20,7 +20,7 @@ def networks(codec: Codec, seed: int = 0) -> torch.Tensor:
 
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("has_first", [None, True, False])
-def test_what_was_announced_is_written_and_read(name: Name, has_first: bool | None) -> None:
+def test_what_was_announced_is_written_and_read(name, has_first):
     codec = Codec.of(name, TRAINED, SIZE, has_first)
     assert codec.values == SIZE * (1 if has_first is None else 3)
     values_NE = networks(codec)
@@ -35,7 +35,7 @@ def test_what_was_announced_is_written_and_read(name: Name, has_first: bool | No
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_running_statistics_are_exact(name: Name) -> None:
+def test_running_statistics_are_exact(name):
     codec = Codec.of(name, TRAINED, SIZE)
     values_NE = networks(codec)
     values_NE[:, TRAINED:] = 1e-6
@@ -43,7 +43,7 @@ def test_running_statistics_are_exact(name: Name) -> None:
     assert torch.equal(codec.decode(codec.encode(values_NE))[:, TRAINED:], values_NE[:, TRAINED:])
 
 
-def test_a_plain_codec_writes_the_numbers_themselves() -> None:
+def test_a_plain_codec_writes_the_numbers_themselves():
     codec = Codec.of("float32", TRAINED, SIZE, True)
     values_NE = networks(codec)
     assert codec.is_plain
@@ -51,14 +51,14 @@ def test_a_plain_codec_writes_the_numbers_themselves() -> None:
     assert not Codec.of("float32", TRAINED, SIZE, False).is_plain
 
 
-def test_sizes_follow_from_the_format() -> None:
+def test_sizes_follow_from_the_format():
     """A word of scale for 128 bytes."""
     sizes = [Codec.of(name, 1280, 1290, False).bytes for name in NAMES]
     assert sizes == [4 * 1290 + 4 * 1290, 2 * 1280 + 40 + 2 * 1290, 1320 + 40 + 1292 + 44]
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_long_vectors_are_written_in_pieces_that_do_not_show(name: Name) -> None:
+def test_long_vectors_are_written_in_pieces_that_do_not_show(name):
     long = 2 * VALUES_AT_ONCE + 77
     codec = Codec.of(name, long, long)
     values_NE = networks(codec)
@@ -70,7 +70,7 @@ def test_long_vectors_are_written_in_pieces_that_do_not_show(name: Name) -> None
 
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("trained", [7, TRAINED, VALUES_AT_ONCE + 77])
-def test_what_is_rounded_in_place_is_what_would_be_read(name: Name, trained: int) -> None:
+def test_what_is_rounded_in_place_is_what_would_be_read(name, trained):
     codec = Codec.of(name, trained, trained + 3, False)
     values_NE = networks(codec)
     wanted_NE = codec.decode(codec.encode(values_NE))
@@ -79,7 +79,7 @@ def test_what_is_rounded_in_place_is_what_would_be_read(name: Name, trained: int
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_second_moments_of_matrices_take_next_to_nothing(name: Name) -> None:
+def test_second_moments_of_matrices_take_next_to_nothing(name):
     """Those of vectors, and of running statistics, are written as always."""
     shapes = [(300, 400), (1, 400), (30, 1)]
     trained = sum(rows * columns for rows, columns in shapes)
@@ -99,7 +99,7 @@ def test_second_moments_of_matrices_take_next_to_nothing(name: Name) -> None:
     assert torch.equal(values_NE, read_NE)
 
 
-def test_codecs_are_told_apart_by_what_they_write() -> None:
+def test_codecs_are_told_apart_by_what_they_write():
     """Peers compare them, by a hash of their text."""
     texts = {repr(Codec.of(name, TRAINED, SIZE, m)) for name in NAMES for m in (None, False)}
     assert len(texts) == 6

@@ -16,13 +16,12 @@ from p2pgan.compression.formats import (
     Bfloat16,
     Exact,
     Factored,
-    Format,
     Linear,
     Logarithmic,
 )
 
-ALL: list[Format] = [Exact(), Absent(), Bfloat16(), Linear(), Logarithmic()]
-SIGNED: list[Format] = [Exact(), Bfloat16(), Linear()]
+ALL = [Exact(), Absent(), Bfloat16(), Linear(), Logarithmic()]
+SIGNED = [Exact(), Bfloat16(), Linear()]
 
 finite = arrays(
     np.float32,
@@ -31,7 +30,7 @@ finite = arrays(
 )
 
 
-def through(format_: Format, values_NV: np.ndarray) -> np.ndarray:
+def through(format_, values_NV):
     """What comes out at the other end, of as many bytes as were announced."""
     coded = format_.encode(torch.from_numpy(values_NV))
     assert coded.shape == (len(values_NV), format_.bytes_of(values_NV.shape[1]))
@@ -39,7 +38,7 @@ def through(format_: Format, values_NV: np.ndarray) -> np.ndarray:
     return format_.decode(coded, values_NV.shape[1]).numpy()
 
 
-def blocks(values_V: np.ndarray) -> list[np.ndarray]:
+def blocks(values_V):
     return [values_V[i : i + BLOCK_VALUES] for i in range(0, len(values_V), BLOCK_VALUES)]
 
 

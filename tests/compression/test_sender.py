@@ -4,18 +4,18 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.compression.formats import Codec, Name, Sender
+from p2pgan.compression.formats import Codec, Sender
 
 TRAINED, SIZE = 200, 210
 MESSAGES = 300
 
 
-def told(sender: Sender, values_NE: torch.Tensor) -> torch.Tensor:
+def told(sender, values_NE):
     """What comes out at the other end."""
     return sender.codec.decode(sender.encode(values_NE))
 
 
-def walk(codec: Codec) -> torch.Tensor:
+def walk(codec):
     """Networks of two nodes that move by far less than a step of any format, `(messages, N, E)`."""
     rng = np.random.default_rng(0)
     first = rng.normal(0, 1, (1, 2, codec.values))
@@ -25,7 +25,7 @@ def walk(codec: Codec) -> torch.Tensor:
 
 @pytest.mark.always
 @pytest.mark.parametrize("name", ["bfloat16", "int8"])
-def test_the_mean_of_many_messages_is_that_of_the_networks(name: Name) -> None:
+def test_the_mean_of_many_messages_is_that_of_the_networks(name):
     """Up to one rounding, divided by their number; without feedback by chance, by more."""
     codec = Codec.of(name, TRAINED, SIZE)
     values = walk(codec)
@@ -39,7 +39,7 @@ def test_the_mean_of_many_messages_is_that_of_the_networks(name: Name) -> None:
     assert off[0] > 4 * rounding / MESSAGES
 
 
-def test_only_what_was_sent_counts() -> None:
+def test_only_what_was_sent_counts():
     """Rounded in place, as lockstep does it, is what comes out at the other end."""
     codec = Codec.of("int8", TRAINED, SIZE)
     values = walk(codec)
@@ -55,7 +55,7 @@ def test_only_what_was_sent_counts() -> None:
     assert not torch.equal(rounded_NE[0], came_NE[0])
 
 
-def test_moments_have_no_feedback() -> None:
+def test_moments_have_no_feedback():
     """Second ones could fall below 0."""
     codec = Codec.of("int8", TRAINED, SIZE, True)
     values_NE = walk(codec)[0].abs()
@@ -65,13 +65,13 @@ def test_moments_have_no_feedback() -> None:
     assert not torch.equal(came[0][:, :TRAINED], came[2][:, :TRAINED])
 
 
-def test_who_has_diverged_once_may_go_on() -> None:
+def test_who_has_diverged_once_may_go_on():
     codec = Codec.of("int8", TRAINED, SIZE)
     sender, values = Sender(codec, TRAINED), walk(codec)
     assert not told(sender, torch.full_like(values[0], torch.nan)).isfinite().all()
     assert told(sender, values[0]).isfinite().all()
 
 
-def test_what_is_exact_leaves_nothing_out() -> None:
+def test_what_is_exact_leaves_nothing_out():
     assert not Sender(Codec.of("float32", TRAINED, SIZE), TRAINED).has_feedback
     assert Sender(Codec.of("bfloat16", TRAINED, SIZE), TRAINED).has_feedback

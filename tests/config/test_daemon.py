@@ -1,7 +1,5 @@
 """What is configured of daemons."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.config.daemon import DaemonConfig, http_place
@@ -17,12 +15,12 @@ from p2pgan.errors import ConfigError
         ("host:0", ("host", 0)),
     ],
 )
-def test_addresses(address: str, place: Any) -> None:
+def test_addresses(address, place):
     assert http_place(address) == place
 
 
 @pytest.mark.parametrize("address", ["host", "host:", ":80", "host:x", "host:65536", "h:-1", "²"])
-def test_what_is_no_address(address: str) -> None:
+def test_what_is_no_address(address):
     with pytest.raises(ConfigError, match=r"daemon\.http"):
         http_place(address)
     with pytest.raises(ConfigError, match=r"daemon\.http"):

@@ -2,7 +2,6 @@
 
 import math
 from contextlib import suppress
-from typing import Any
 
 import numpy as np
 import pytest
@@ -10,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.config import distributions as of
-from p2pgan.config.distributions import Constant, Distribution, LogNormal, PerEdge, Table, Uniform
+from p2pgan.config.distributions import Constant, LogNormal, PerEdge, Table, Uniform
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
 
@@ -22,8 +21,8 @@ KEYS = {
 }
 
 
-def configured(key: str, text: str) -> VirtualConfig:
-    settings: dict[str, Any] = {key: text}
+def configured(key, text):
+    settings = {key: text}
     return VirtualConfig(**settings)
 
 
@@ -57,12 +56,12 @@ MEANINGS = [
 
 
 @pytest.mark.parametrize(("key", "text", "meaning"), MEANINGS)
-def test_a_text_has_its_meaning(key: str, text: str, meaning: object) -> None:
+def test_a_text_has_its_meaning(key, text, meaning):
     assert KEYS[key](text, key) == meaning
     configured(key, text)
 
 
-def test_sessions_have_the_means_that_are_given() -> None:
+def test_sessions_have_the_means_that_are_given():
     """`MEAN_S` is no median, which would be shorter."""
     found = of.sessions("lognormal:180,0.5,20", "sessions")
     assert isinstance(found, of.Sessions)
@@ -108,7 +107,7 @@ REFUSALS = [
 
 
 @pytest.mark.parametrize(("key", "text", "expected"), REFUSALS)
-def test_a_wrong_text_is_refused_with_its_key(key: str, text: str, expected: str) -> None:
+def test_a_wrong_text_is_refused_with_its_key(key, text, expected):
     with pytest.raises(ConfigError) as caught:
         configured(key, text)
     assert expected in caught.value.expected
@@ -117,7 +116,7 @@ def test_a_wrong_text_is_refused_with_its_key(key: str, text: str, expected: str
 
 
 @given(st.text(alphabet="0123456789.,:x-eE lognormaluniformhomefileclasses", max_size=30))
-def test_any_text_has_a_meaning_or_one_error(text: str) -> None:
+def test_any_text_has_a_meaning_or_one_error(text):
     for key, parse in KEYS.items():
         with suppress(ConfigError):
             parse(text, key)
@@ -126,14 +125,14 @@ def test_any_text_has_a_meaning_or_one_error(text: str) -> None:
 @pytest.mark.parametrize(
     "distribution", [Constant(3), Uniform(1, 4), LogNormal(2, 0.5), LogNormal.of_mean(7, 0.8)]
 )
-def test_draws_have_the_mean_that_is_said(distribution: Distribution) -> None:
+def test_draws_have_the_mean_that_is_said(distribution):
     rng = np.random.default_rng(1)
     drawn = np.array([distribution.draw(rng) for _ in range(20_000)])
     error = 4 * drawn.std() / math.sqrt(len(drawn))
     assert drawn.mean() == pytest.approx(distribution.mean, abs=error + 1e-12)
 
 
-def test_draws_are_shaped_as_they_are_named() -> None:
+def test_draws_are_shaped_as_they_are_named():
     rng = np.random.default_rng(2)
     uniform = np.array([Uniform(1, 4).draw(rng) for _ in range(4000)])
     assert 1 <= uniform.min() < 1.02
@@ -143,7 +142,7 @@ def test_draws_are_shaped_as_they_are_named() -> None:
     assert log.std() == pytest.approx(0.5, abs=0.03)
 
 
-def test_a_constant_draws_nothing() -> None:
+def test_a_constant_draws_nothing():
     rng, untouched = np.random.default_rng(3), np.random.default_rng(3)
     assert Constant(5).draw(rng) == 5
     assert rng.random() == untouched.random()

@@ -18,7 +18,7 @@ from p2pgan.errors import ConfigError
         ("centred-clipping:0.5", "centred-clipping", (0.5,)),
     ],
 )
-def test_rules(text: str, name: str, numbers: tuple[float, ...]) -> None:
+def test_rules(text, name, numbers):
     rule = rule_text(text, "robust.generator")
     assert rule == RuleText(name, numbers)
     assert rule_text(str(rule), "robust.generator") == rule
@@ -39,14 +39,14 @@ def test_rules(text: str, name: str, numbers: tuple[float, ...]) -> None:
         ("", r"a rule"),
     ],
 )
-def test_what_is_no_rule_is_refused_with_its_key(text: str, expected: str) -> None:
+def test_what_is_no_rule_is_refused_with_its_key(text, expected):
     with pytest.raises(ConfigError, match=expected):
         RobustConfig(discriminator=text)
     with pytest.raises(ConfigError, match=r"robust\.generator"):
         RobustConfig(generator=text)
 
 
-def test_discriminators_follow_the_generators_rule_unless_they_have_their_own() -> None:
+def test_discriminators_follow_the_generators_rule_unless_they_have_their_own():
     assert RobustConfig(generator="median").rule("D") == ("robust.generator", "median")
     both = RobustConfig(generator="median", discriminator="mean")
     assert [both.rule(net)[1] for net in "GD"] == ["median", "mean"]

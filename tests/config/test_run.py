@@ -1,8 +1,5 @@
 """The configuration: every check, every complaint, and the way to TOML and back."""
 
-from pathlib import Path
-from typing import Any
-
 import msgspec
 import pytest
 from hypothesis import given
@@ -34,7 +31,7 @@ from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
 
 
-def nested(key: str, value: Any) -> dict[str, Any]:
+def nested(key, value):
     """`a.b` as `{"a": {"b": value}}`."""
     for name in reversed(key.split(".")):
         value = {name: value}
@@ -42,7 +39,7 @@ def nested(key: str, value: Any) -> dict[str, Any]:
     return value
 
 
-def complaint(tables: dict[str, Any]) -> ConfigError:
+def complaint(tables):
     with pytest.raises(ConfigError) as caught:
         config_from(tables, at="my.toml")
     assert "\n" not in str(caught.value)
@@ -114,7 +111,7 @@ OUT_OF_RANGE = [
 
 
 @pytest.mark.parametrize(("key", "value"), OUT_OF_RANGE)
-def test_out_of_range(key: str, value: float) -> None:
+def test_out_of_range(key, value):
     error = complaint(nested(key, value))
     assert error.at == f"my.toml: {key}"
     assert error.got == f"`{value}`"
@@ -150,8 +147,8 @@ AT_THE_EDGE = [
 
 
 @pytest.mark.parametrize(("key", "value"), AT_THE_EDGE)
-def test_the_edge_of_the_range_is_in_it(key: str, value: float | str) -> None:
-    found: Any = config_from(nested(key, value), at="")
+def test_the_edge_of_the_range_is_in_it(key, value):
+    found = config_from(nested(key, value), at="")
     for name in key.split("."):
         found = getattr(found, name)
     assert found == value
@@ -172,20 +169,20 @@ def test_the_edge_of_the_range_is_in_it(key: str, value: float | str) -> None:
         ("device", "gpu", "`auto`, `cpu`, `mps`, `cuda` or `cuda:NUMBER`"),
     ],
 )
-def test_wrong_type(key: str, value: Any, expected: str) -> None:
+def test_wrong_type(key, value, expected):
     error = complaint(nested(key, value))
     assert (error.expected, error.got, error.at) == (expected, f"`{value}`", f"my.toml: {key}")
 
 
 @pytest.mark.parametrize("value", ["x", "", "0", "-1", "1.5", "LOG", "2 3"])
-def test_a_number_of_batches_is_a_number_or_log(value: str) -> None:
+def test_a_number_of_batches_is_a_number_or_log(value):
     error = complaint({"md": {"batches": value}})
     assert (error.got, error.at) == (f"`{value}`", "my.toml: md.batches")
     assert error.expected == "`log` or a whole number of at least 1"
 
 
 @pytest.mark.parametrize("value", [1.5, True, ["log"]])
-def test_batches_of_another_type(value: Any) -> None:
+def test_batches_of_another_type(value):
     error = complaint({"md": {"batches": value}})
     assert error.at == "my.toml: md.batches"
     assert error.got == f"`{value}`"
@@ -201,18 +198,18 @@ def test_batches_of_another_type(value: Any) -> None:
         ("zzz", "run `p2pgan config` to list every key"),
     ],
 )
-def test_unknown_key(key: str, hint: str) -> None:
+def test_unknown_key(key, hint):
     error = complaint(nested(key, 1))
     assert error.at == "my.toml"
     assert (error.got, error.hint) == (f"`{key}`", hint)
 
 
-def test_two_periods_are_refused() -> None:
+def test_two_periods_are_refused():
     error = complaint({"exchange_every": 5, "exchange_epochs": 1.0})
     assert "exchange_epochs" in str(error)
 
 
-def test_text_is_read_as_numbers() -> None:
+def test_text_is_read_as_numbers():
     """Options of `--set` and the environment are text."""
     tables = {"nodes": "5", "seed": "-3", "train": {"beta1": "0.9", "conditional": "true"}}
     config = config_from(tables, at="")
@@ -220,7 +217,7 @@ def test_text_is_read_as_numbers() -> None:
     assert (config.train.beta1, config.train.conditional) == (0.9, True)
 
 
-def test_keys_name_every_field() -> None:
+def test_keys_name_every_field():
     assert {"seed", "train.loss", "exchange.fanout", "score.samples", "daemon.threads"} <= set(
         keys()
     )
@@ -264,7 +261,7 @@ FULL = RunConfig(
 
 
 @pytest.mark.parametrize("config", [RunConfig(), FULL])
-def test_toml_and_back(config: RunConfig, tmp_path: Path) -> None:
+def test_toml_and_back(config, tmp_path):
     """A `run.toml` can be given back as `--config`."""
     path = tmp_path / "run.toml"
     path.write_text(to_toml(config, run={"name": "x", "versions": {"torch": "2"}}))
@@ -283,15 +280,13 @@ def test_toml_and_back(config: RunConfig, tmp_path: Path) -> None:
         train=st.builds(TrainConfig, beta1=st.floats(0, 1, exclude_max=True)),
     )
 )
-def test_any_value_survives_toml(
-    tmp_path_factory: pytest.TempPathFactory, config: RunConfig
-) -> None:
+def test_any_value_survives_toml(tmp_path_factory, config):
     path = tmp_path_factory.getbasetemp() / "any.toml"
     path.write_text(to_toml(config), encoding="utf-8")
     assert config_from(read_settings(path), at="") == config
 
 
-def test_merge_joins_tables_and_later_wins() -> None:
+def test_merge_joins_tables_and_later_wins():
     low = {"a": 1, "t": {"x": 1, "y": 2}}
     assert merge(low, {"a": 2, "t": {"y": 3, "z": 4}}, {"b": 5}) == {
         "a": 2,
@@ -303,20 +298,20 @@ def test_merge_joins_tables_and_later_wins() -> None:
     assert low == {"a": 1, "t": {"x": 1, "y": 2}}
 
 
-def test_a_missing_file(tmp_path: Path) -> None:
+def test_a_missing_file(tmp_path):
     with pytest.raises(ConfigError, match=r"No such file .*none\.toml"):
         read_tables(tmp_path / "none.toml")
 
 
 @pytest.mark.parametrize("content", [b"nodes = [", b"\xff\xfea\0", b"a = 1\na = 2\n"])
-def test_a_file_that_is_no_toml(tmp_path: Path, content: bytes) -> None:
+def test_a_file_that_is_no_toml(tmp_path, content):
     path = tmp_path / "bad.toml"
     path.write_bytes(content)
     with pytest.raises(ConfigError, match=r"TOML, .*bad\.toml$"):
         read_tables(path)
 
 
-def test_a_permutation_leaves_nobody_out() -> None:
+def test_a_permutation_leaves_nobody_out():
     error = complaint({"exchange": {"draw": "permutation", "probability": 0.5}})
     assert "exchange.probability" in str(error)
 
@@ -324,12 +319,12 @@ def test_a_permutation_leaves_nobody_out() -> None:
 @pytest.mark.parametrize(
     ("staleness", "exponent"), [("none", 0.0), ("polynomial:0.5", 0.5), ("polynomial:0", 0.0)]
 )
-def test_the_exponent_of_staleness(staleness: str, exponent: float) -> None:
+def test_the_exponent_of_staleness(staleness, exponent):
     assert ExchangeConfig(staleness=staleness).staleness_exponent == exponent
 
 
 @pytest.mark.parametrize(
     ("key", "value"), [("data", ""), ("classes", ["a", "a"]), ("classes", ["a", ""])]
 )
-def test_an_empty_path_and_unusable_class_names_are_refused(key: str, value: Any) -> None:
+def test_an_empty_path_and_unusable_class_names_are_refused(key, value):
     assert complaint({key: value}).at == f"my.toml: {key}"

@@ -1,7 +1,5 @@
 """The scorer of a run follows from its configuration alone."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.config.run import RunConfig
@@ -18,14 +16,14 @@ from p2pgan.config.training import ScoreConfig
         ("mnist", "resnet18", "resnet18"),
     ],
 )
-def test_configuration_and_log_say_the_same(dataset: str, named: str | None, scorer: str) -> None:
+def test_configuration_and_log_say_the_same(dataset, named, scorer):
     config = RunConfig(dataset=dataset, score=ScoreConfig(scorer=named))
     assert config.scorer == scorer
     assert scorer_of({"dataset": dataset, "score": {"scorer": named}}) == scorer
 
 
 @pytest.mark.parametrize("settings", [{}, {"dataset": 3}, {"score": [], "dataset": None}])
-def test_a_log_may_not_say_it(settings: dict[str, Any]) -> None:
+def test_a_log_may_not_say_it(settings):
     assert scorer_of(settings) == ""
 
 
@@ -43,7 +41,5 @@ def test_a_log_may_not_say_it(settings: dict[str, Any]) -> None:
         ("loss and accuracy", {"fid": "loss", "ms": "accuracy"}),
     ],
 )
-def test_only_a_scorer_that_classifies_has_a_second_metric(
-    scorer: str, titles: dict[str, str]
-) -> None:
+def test_only_a_scorer_that_classifies_has_a_second_metric(scorer, titles):
     assert {key: metric.title for key, metric in metrics_of(scorer).items()} == titles

@@ -21,24 +21,24 @@ from p2pgan.errors import ConfigError
         ("clip", float("inf")),
     ],
 )
-def test_what_makes_no_sense_is_refused_by_its_key(key: str, value: float) -> None:
+def test_what_makes_no_sense_is_refused_by_its_key(key, value):
     with pytest.raises(ConfigError) as caught:
         config_from({"privacy": {key: value}}, at="my.toml")
     assert caught.value.at == f"my.toml: privacy.{key}"
 
 
-def test_noise_and_epsilon_exclude_each_other() -> None:
+def test_noise_and_epsilon_exclude_each_other():
     with pytest.raises(ConfigError, match="both"):
         PrivacyConfig(noise=1.0, epsilon=3.0)
 
 
-def test_it_is_off_unless_somebody_asks() -> None:
+def test_it_is_off_unless_somebody_asks():
     assert not PrivacyConfig().is_on
     assert PrivacyConfig(noise=0.5).is_on
     assert PrivacyConfig(epsilon=3.0).is_on
 
 
-def test_every_node_decides_for_itself() -> None:
+def test_every_node_decides_for_itself():
     """Two nodes of a run may protect their images differently, and still exchange."""
     assert "privacy" not in common_settings(config_from({"privacy": {"noise": 2.0}}, at=""))
 
@@ -60,7 +60,7 @@ def test_every_node_decides_for_itself() -> None:
         ("channels", (1,), (2, 0)),
     ],
 )
-def test_a_malformed_way_of_reading_images_is_refused_by_its_key(key, right, wrong) -> None:
+def test_a_malformed_way_of_reading_images_is_refused_by_its_key(key, right, wrong):
     SiteConfig(**{key: right})
     with pytest.raises(ConfigError) as caught:
         SiteConfig(**{key: wrong})

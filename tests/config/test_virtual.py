@@ -1,7 +1,6 @@
 """The configuration of virtual time: what it takes, and that all else is refused by name."""
 
 import math
-from typing import Any
 
 import msgspec
 import pytest
@@ -16,7 +15,7 @@ AT_LEAST_0 = (
 )
 ABOVE_0 = ("iteration_s", "pause_s", "partition_s", "freeze_s", "full_disk_s")
 
-WRONG: list[tuple[str, Any]] = [
+WRONG = [
     *((name, value) for name in SHARES for value in (-0.1, 1.1, math.nan)),
     *((name, value) for name in AT_LEAST_0 for value in (-1.0, math.inf, math.nan)),
     *((name, value) for name in ABOVE_0 for value in (0.0, -1.0, math.inf, math.nan)),
@@ -28,7 +27,7 @@ WRONG: list[tuple[str, Any]] = [
 ]
 
 
-def test_by_default_nothing_happens_to_anybody() -> None:
+def test_by_default_nothing_happens_to_anybody():
     config = VirtualConfig()
     quiet = (*SHARES, "delay_rounds", "pauses", "partitions", "freezes", "full_disks")
     assert {getattr(config, name) for name in quiet} == {0.0}
@@ -37,7 +36,7 @@ def test_by_default_nothing_happens_to_anybody() -> None:
 
 
 @pytest.mark.parametrize(("name", "value"), WRONG)
-def test_what_makes_no_sense_is_refused_by_name(name: str, value: Any) -> None:
+def test_what_makes_no_sense_is_refused_by_name(name, value):
     with pytest.raises(ConfigError) as caught:
         VirtualConfig(**{name: value})
     assert caught.value.at == f"virtual.{name}"
@@ -58,10 +57,10 @@ def test_what_makes_no_sense_is_refused_by_name(name: str, value: Any) -> None:
         ("sessions", "lognormal:180,0.5,20"),
     ],
 )
-def test_the_ends_of_ranges_belong_to_them(name: str, value: Any) -> None:
+def test_the_ends_of_ranges_belong_to_them(name, value):
     assert getattr(VirtualConfig(**{name: value}), name) == value
 
 
-def test_a_key_that_nobody_knows_is_refused() -> None:
+def test_a_key_that_nobody_knows_is_refused():
     with pytest.raises(msgspec.ValidationError, match="los"):
         msgspec.convert({"los": 0.1}, VirtualConfig)

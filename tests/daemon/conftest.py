@@ -2,18 +2,13 @@
 
 import socket
 import time
-from collections.abc import Callable, Mapping
 from contextlib import ExitStack, nullcontext
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
 
 from p2pgan.node.jobs import NodeScores, NodeWork
-from p2pgan.protocol import instructions as do
-from p2pgan.protocol.frames import Arrival
-from p2pgan.types import Net
 
 DEADLINE_S = 90.0
 
@@ -27,56 +22,56 @@ def said_in_the_loop(monkeypatch):
 class TinyWork(NodeWork):
     """A network of a few numbers that counts its iterations and averages what arrives."""
 
-    def __init__(self, start: float = 0.0) -> None:
-        self.vectors: dict[Net, np.ndarray] = {
+    def __init__(self, start=0.0):
+        self.vectors = {
             "G": np.full(3000, start, dtype="<f4"),
             "D": np.full(500, start, dtype="<f4"),
         }
         self.iterations = 0
-        self.slices: list[int] = []
-        self.gate: Callable[[], None] = lambda: None
+        self.slices = []
+        self.gate = lambda: None
 
-    def train(self, iterations: int) -> tuple[float, float]:
+    def train(self, iterations):
         self.gate()
         self.iterations += iterations
         self.slices.append(iterations)
         return 1.0, 2.0
 
-    def snapshot(self) -> Mapping[Net, bytes]:
+    def snapshot(self):
         return {net: vector.tobytes() for net, vector in self.vectors.items()}
 
-    def mix(self, order: do.Mix) -> Mapping[str, float]:
+    def mix(self, order):
         share = 1 / (1 + len(order.arrivals))
         for arrival in order.arrivals:
             values = np.frombuffer(arrival.data or order.kept[arrival.exchange], dtype="<f4")
             assert values.size == 3500
         return {arrival.exchange: share for arrival in order.arrivals}
 
-    def judge(self, arrival: Arrival) -> float:
+    def judge(self, arrival):
         return float(np.frombuffer(arrival.data, dtype="<f4")[0])
 
-    def adopt(self, arrival: Arrival) -> None:
+    def adopt(self, arrival):
         values = np.frombuffer(arrival.data, dtype="<f4")
         self.vectors = {"G": values[:3000].copy(), "D": values[3000:].copy()}
 
-    def score(self) -> NodeScores:
+    def score(self):
         return NodeScores(fid=10.0, ms=5.0, samples=4)
 
-    def save(self, state: bytes) -> Path:
+    def save(self, state):
         return Path("checkpoint.safetensors")
 
 
 @pytest.fixture
-def tiny_work() -> Callable[..., Any]:
+def tiny_work():
     """Builds `TinyWork`."""
     return TinyWork
 
 
 @pytest.fixture
-def until() -> Callable[[Callable[[], Any]], Any]:
+def until():
     """Polls a condition until it is true; its value. Fails after a generous deadline."""
 
-    def wait(condition: Callable[[], Any], pause_s: float = 0.005) -> Any:
+    def wait(condition, pause_s=0.005):
         deadline_s = time.monotonic() + DEADLINE_S
         while not (value := condition()):
             assert time.monotonic() < deadline_s, "the condition never came true"

@@ -4,7 +4,6 @@ import ctypes
 import signal
 import threading
 import time
-from pathlib import Path
 
 from p2pgan.daemon.up import children
 
@@ -15,7 +14,7 @@ run_child = children.run_child
 """Before somebody puts `run_hung` in its place."""
 
 
-def run_hung(post: children.ChildPlan) -> None:
+def run_hung(post):
     """As `run_child`, but one node hangs once it trains."""
     if post.launch.node == HUNG:
         log = post.stderr.with_name("events.jsonl")
@@ -23,7 +22,7 @@ def run_hung(post: children.ChildPlan) -> None:
     run_child(post)
 
 
-def _hang(log: Path) -> None:
+def _hang(log):
     signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     while not (log.is_file() and '"round_finished"' in log.read_text()):
         time.sleep(0.01)  # between two looks

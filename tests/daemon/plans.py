@@ -1,8 +1,6 @@
 """Small experiments and node plans for tests that run a daemon."""
 
 import json
-from pathlib import Path
-from typing import Any
 
 import msgspec
 
@@ -11,7 +9,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.overlay import files as overlay_files
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 
 CONFIG = RunConfig(
@@ -24,14 +21,14 @@ CONFIG = RunConfig(
 )
 
 
-def experiment_of(tmp_path: Path, **changes: Any) -> LoadedPlan:
+def experiment_of(tmp_path, **changes):
     return prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path)
 
 
-def plan_of(experiment: LoadedPlan, tmp_path: Path, **changes: Any) -> process.Launch:
+def plan_of(experiment, tmp_path, **changes):
     overlay_file = tmp_path / "overlay.json"
     overlay_files.write(experiment.overlay, overlay_file)
-    fields: dict[str, Any] = {
+    fields = {
         "config": experiment.config,
         "node": "0",
         "run": "test",

@@ -1,9 +1,8 @@
 """A node at one moment, for everything that shows it."""
 
 import dataclasses
-from typing import Any
 
-from p2pgan.daemon.health import Health, Observed
+from p2pgan.daemon.health import Observed
 from p2pgan.protocol.statistics import PeerMachineStatistics, PeerStatistics, ScoreStatistics
 
 STATISTICS = PeerMachineStatistics(
@@ -21,7 +20,7 @@ STATISTICS = PeerMachineStatistics(
 )  # fmt: skip
 
 
-def health_of(**changes: Any) -> Health:
+def health_of(**changes):
     observed = Observed()
     statistics = dataclasses.replace(STATISTICS, **changes)
     return observed.health(statistics, now=100.0, begun_s=40.0)

@@ -11,7 +11,7 @@ from p2pgan.daemon import control
 from p2pgan.errors import RemoteProtocolError
 from tests.daemon.statistics import STATISTICS
 
-QUESTIONS: list[control.Request] = [
+QUESTIONS = [
     control.StatusRequest(),
     control.PeersRequest(),
     control.ScoresRequest(now=True),

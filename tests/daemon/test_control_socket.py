@@ -7,7 +7,6 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -25,13 +24,13 @@ def open_desk():
     made.close()
 
 
-def connected(to: ControlSocket) -> socket.socket:
+def connected(to):
     asker = socket.socket(socket.AF_UNIX)
     asker.connect(local_socket.path_of(to.address))
     return asker
 
 
-def is_cut(asker: socket.socket) -> bool:
+def is_cut(asker):
     """Says some more; whether nobody listens."""
     try:
         asker.send(b"x" * 1000)
@@ -42,7 +41,7 @@ def is_cut(asker: socket.socket) -> bool:
     return False
 
 
-def whole(made: ControlSocket) -> bytes:
+def whole(made):
     """Looks until a question is whole."""
     while True:
         made.wake()
@@ -50,13 +49,13 @@ def whole(made: ControlSocket) -> bytes:
             return body
 
 
-def asked(made: ControlSocket, body: bytes) -> Callable[[], bytes]:
+def asked(made, body):
     """Asks from another thread; what returns the answer."""
-    answers: list[bytes] = []
+    answers = []
     thread = threading.Thread(target=lambda: answers.append(ask(made.address, body, 30.0)))
     thread.start()
 
-    def answer() -> bytes:
+    def answer():
         thread.join()
         return answers[0]
 
@@ -100,7 +99,7 @@ def test_it_lives_on_when_no_descriptor_is_left(open_desk, monkeypatch):
     accept = socket.socket.accept
     refusals = iter([OSError(24, os.strerror(24))] * 3)
 
-    def refusing(self: socket.socket) -> tuple[socket.socket, object]:
+    def refusing(self):
         for refusal in refusals:
             raise refusal
         return accept(self)
@@ -152,11 +151,11 @@ def listening(temporary):
         yield address
 
 
-def folder_of(address: str) -> Path:
+def folder_of(address):
     return Path(address.removeprefix("ipc://")).parent
 
 
-def dead_pid() -> int:
+def dead_pid():
     ended = subprocess.Popen([sys.executable, "-c", ""])
     ended.wait()
     return ended.pid

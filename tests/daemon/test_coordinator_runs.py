@@ -3,10 +3,7 @@
 import os
 import signal
 import threading
-from collections.abc import Callable
 from contextlib import ExitStack
-from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -19,13 +16,11 @@ from p2pgan.config.training import JudgesConfig, ScoreConfig
 from p2pgan.daemon.loop import NodeLoop, Services, Trainer
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up import children, processes, supervisor
-from p2pgan.daemon.up.processes import Progress, RestartPolicy
+from p2pgan.daemon.up.processes import RestartPolicy
 from p2pgan.daemon.up.supervisor import UpOptions
 from p2pgan.daemon.up.supervisor import config_of as config_of_run
-from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble, whole_overlay
 from p2pgan.plan.prepare import prepare
-from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import (
     CheckpointRestored,
@@ -64,16 +59,11 @@ PATIENT = CoordinatorConfig(deadline_first_s=100, deadline_min_s=100, lost_after
 move goes on without its worker, and computes something else."""
 
 
-def config_of(**changes: Any) -> RunConfig:
+def config_of(**changes):
     return msgspec.structs.replace(CONFIG, **changes)
 
 
-def run(
-    config: RunConfig,
-    out: Path,
-    on_progress: Callable[[Progress], None] = lambda progress: None,
-    options: UpOptions = PLAIN,
-) -> Any:
+def run(config, out, on_progress=lambda progress: None, options=PLAIN):
     return supervisor.up(
         config, out.parent, out, on_progress=on_progress, say=lambda line: None, options=options
     )
@@ -97,11 +87,11 @@ def restarted(until):
 class Once:
     """Does something when the coordinator has come so far."""
 
-    def __init__(self, iterations: int, act: Callable[[], None]) -> None:
+    def __init__(self, iterations, act):
         self._iterations, self._act = iterations, act
         self.is_done = False
 
-    def __call__(self, progress: Progress) -> None:
+    def __call__(self, progress):
         if not self.is_done and progress.iterations >= self._iterations:
             self.is_done = True
             self._act()
@@ -109,7 +99,7 @@ class Once:
 
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
 def test_a_run_ends_well_and_its_generator_is_the_coordinator_s(tmp_path, algorithm):
-    seen: list[Progress] = []
+    seen = []
     out = tmp_path / "run"
     config = config_of(algorithm=algorithm, coordinator=PATIENT)
     outcome = run(config, out, seen.append)
@@ -132,7 +122,7 @@ def test_a_run_ends_well_and_its_generator_is_the_coordinator_s(tmp_path, algori
         assert len(moves) == 2 * 4
 
 
-HOSTILE: dict[str, Any] = {
+HOSTILE = {
     "attack": AttackConfig(kind="noise", members=("1",), strength=0.3),
     "robust": RobustConfig(generator="geometric-median"),
     "md": SplitConfig(batches=1),
@@ -162,7 +152,7 @@ def test_daemons_compute_what_the_simulator_computes(tmp_path, algorithm, iterat
     run(config, tmp_path / "real")
     simulate(config, tmp_path, tmp_path / "simulated", lambda simulation: None)
 
-    def losses(out: Path) -> dict[tuple[str, int], tuple[float, float]]:
+    def losses(out):
         return {
             (record.node, record.body.round): (record.body.loss_d or 0, record.body.loss_g or 0)
             for record in records_of(RunDirectory(out))
@@ -250,9 +240,9 @@ def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path, restarted):
     """It is given a discriminator, and makes rounds again."""
     out = tmp_path / "run"
     again = []
-    stopped: list[bool] = []
+    stopped = []
 
-    def on_progress(progress: Progress) -> None:
+    def on_progress(progress):
         if not again and progress.iterations >= 40:
             again.append(restarted(out, "2"))
         elif again and not stopped and (again[0].poll() is not None or is_back()):
@@ -260,7 +250,7 @@ def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path, restarted):
             again[0].terminate()
             os.kill(os.getpid(), signal.SIGTERM)
 
-    def is_back() -> bool:
+    def is_back():
         log = [r for r in records_of(RunDirectory(out)) if r.node == "2"]
         starts = [r.seq for r in log if isinstance(r.body, NodeStarted)]
         return len(starts) == 2 and any(
@@ -278,28 +268,28 @@ def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path, restarted):
 class Node:
     """A node with real networks in a thread of its own; its records."""
 
-    def __init__(self, config: RunConfig, node: str, addresses: dict[str, str], out: Path) -> None:
+    def __init__(self, config, node, addresses, out):
         experiment = prepare(config, out)
         seat = seat_of(node, out / node / "checkpoint.safetensors")
         part = assemble(experiment, whole_overlay(experiment), seat)
         self.transport = Transport(addresses[node], {n: addresses[n] for n in part.neighbors})
         self.trainer = Trainer(part.make_work, self.transport.wake)
-        self.records: list[Record] = []
-        self.ended: Ended | None = None
+        self.records = []
+        self.ended = None
         self.loop = NodeLoop(
             part.machine, self.transport, self.trainer, Services(self.records.append, 65_536)
         )
         self.loop.host.provide(part.snapshot, part.seal)
         self.thread = threading.Thread(target=self._run, name=node, daemon=True)
 
-    def _run(self) -> None:
+    def _run(self):
         try:
             self.ended = self.loop.run(1)
         finally:
             self.trainer.close(30.0)
             self.transport.close()
 
-    def refusals(self) -> set[tuple[str, str, str]]:
+    def refusals(self):
         return {
             (r.fields["peer"], r.fields["reason"], r.fields["by"])
             for r in self.records

@@ -9,7 +9,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -38,9 +37,9 @@ from p2pgan.record.writer import RecordWriter
 from tests.daemon.plans import addressed, experiment_of
 
 
-def started(runs: Path, node: str = "0", **settings: Any) -> RunDirectory:
+def started(runs, node="0", **settings):
     """The directory of a run in which a node was started."""
-    usual: dict[str, Any] = {"nodes": 2, "iterations": 20, "device": "cpu"}
+    usual = {"nodes": 2, "iterations": 20, "device": "cpu"}
     experiment = prepare(RunConfig(**usual | settings), Path("nowhere"))
     name = run_name(experiment)
     directory = share_directory(experiment, runs / name, name, node)
@@ -50,7 +49,7 @@ def started(runs: Path, node: str = "0", **settings: Any) -> RunDirectory:
     return directory
 
 
-def test_a_run_is_found_whatever_the_defaults_are(tmp_path: Path) -> None:
+def test_a_run_is_found_whatever_the_defaults_are(tmp_path):
     """Its settings are another version's defaults: nobody has typed them, and nobody has to."""
     old = started(tmp_path, train=TrainConfig(loss="hinge", beta1=0.25))
     found = find_run(tmp_path, "0", {"nodes": 2})
@@ -61,7 +60,7 @@ def test_a_run_is_found_whatever_the_defaults_are(tmp_path: Path) -> None:
     assert config.overlay == str(old.overlay_json)
 
 
-def test_a_run_has_to_be_of_the_node_and_the_settings_that_are_named(tmp_path: Path) -> None:
+def test_a_run_has_to_be_of_the_node_and_the_settings_that_are_named(tmp_path):
     started(tmp_path, node="0")
     assert find_run(tmp_path, "1", {}) is None
     assert find_run(tmp_path, "0", {"iterations": 1}) is None
@@ -71,7 +70,7 @@ def test_a_run_has_to_be_of_the_node_and_the_settings_that_are_named(tmp_path: P
     assert find_run(tmp_path, None, {"iterations": 20}) is not None
 
 
-def test_of_several_runs_one_has_to_be_named(tmp_path: Path) -> None:
+def test_of_several_runs_one_has_to_be_named(tmp_path):
     first, second = started(tmp_path, seed=1), started(tmp_path, seed=2)
     with pytest.raises(RecordError, match="--out") as told:
         find_run(tmp_path, "0", {})
@@ -81,14 +80,14 @@ def test_of_several_runs_one_has_to_be_named(tmp_path: Path) -> None:
     assert found.path == second.path
 
 
-def test_other_settings_than_those_of_the_run_are_refused(tmp_path: Path) -> None:
+def test_other_settings_than_those_of_the_run_are_refused(tmp_path):
     directory = started(tmp_path)
     with pytest.raises(ConfigError, match="change `algorithm`"):
         resumed_config(directory, {"algorithm": "gossip-ind"})
     assert resumed_config(directory, {"daemon": {"wait_s": 1.0}}).daemon.wait_s == 1.0
 
 
-def test_the_place_of_a_folder_is_no_part_of_a_name(tmp_path: Path) -> None:
+def test_the_place_of_a_folder_is_no_part_of_a_name(tmp_path):
     from tests.sites import write_sites
 
     sites = write_sites(tmp_path, {"a": (0,), "b": (1,)}, count=40)
@@ -104,7 +103,7 @@ def test_the_place_of_a_folder_is_no_part_of_a_name(tmp_path: Path) -> None:
     assert len(names) == 1
 
 
-def test_a_run_goes_on_with_its_scorer_so_that_its_curve_has_one_scale(tmp_path: Path) -> None:
+def test_a_run_goes_on_with_its_scorer_so_that_its_curve_has_one_scale(tmp_path):
     directory = started(tmp_path)
     with pytest.raises(ConfigError, match=r"change `score\.scorer`"):
         resumed_config(directory, {"score": {"scorer": "random"}})
@@ -112,13 +111,13 @@ def test_a_run_goes_on_with_its_scorer_so_that_its_curve_has_one_scale(tmp_path:
     assert not resumed_config(directory, given).score.shared
 
 
-def test_a_run_goes_on_with_its_test_images(tmp_path: Path) -> None:
+def test_a_run_goes_on_with_its_test_images(tmp_path):
     with pytest.raises(ConfigError, match=r"change `site\.\w+`"):
         resumed_config(started(tmp_path), {"site": {"together": "folder"}})
 
 
 @pytest.mark.parametrize("node", ["coordinator", "0"])
-def test_a_node_that_has_lost_its_log_cannot_go_on(tmp_path: Path, node: str) -> None:
+def test_a_node_that_has_lost_its_log_cannot_go_on(tmp_path, node):
     experiment = experiment_of(tmp_path, algorithm="fl-gan")
     path = tmp_path / "run"
     with pytest.raises(RecordError, match=r"not a run directory"):
@@ -136,7 +135,7 @@ def test_a_node_that_has_lost_its_log_cannot_go_on(tmp_path: Path, node: str) ->
         share_directory(experiment, path, "name", node)
 
 
-def test_equal_settings_give_equal_names(tmp_path: Path) -> None:
+def test_equal_settings_give_equal_names(tmp_path):
     name = run_name(experiment_of(tmp_path))
     assert name.startswith("standalone-digits-n2-s0-")
     local = {"daemon": DaemonConfig(wait_s=1.0), "score": ScoreConfig(samples=30)}
@@ -145,7 +144,7 @@ def test_equal_settings_give_equal_names(tmp_path: Path) -> None:
         assert run_name(experiment_of(tmp_path, **change)) != name
 
 
-def test_the_second_node_joins_the_directory_of_the_first(tmp_path: Path) -> None:
+def test_the_second_node_joins_the_directory_of_the_first(tmp_path):
     experiment = experiment_of(tmp_path)
     first = share_directory(experiment, tmp_path / "run", "name", "0")
     written = first.run_toml.read_bytes()
@@ -166,9 +165,7 @@ def test_the_second_node_joins_the_directory_of_the_first(tmp_path: Path) -> Non
         ({}, "another", "run `name`"),
     ],
 )
-def test_another_run_in_the_directory_is_refused(
-    tmp_path: Path, changes: dict[str, Any], name: str, message: str
-) -> None:
+def test_another_run_in_the_directory_is_refused(tmp_path, changes, name, message):
     share_directory(experiment_of(tmp_path), tmp_path / "run", "name", "0")
     before = (tmp_path / "run" / "run.toml").read_bytes()
     with pytest.raises(RecordError, match=message):
@@ -176,7 +173,7 @@ def test_another_run_in_the_directory_is_refused(
     assert (tmp_path / "run" / "run.toml").read_bytes() == before
 
 
-def test_an_earlier_log_of_the_node_is_not_written_over(tmp_path: Path) -> None:
+def test_an_earlier_log_of_the_node_is_not_written_over(tmp_path):
     experiment = experiment_of(tmp_path)
     directory = share_directory(experiment, tmp_path / "run", "name", "0")
     log = directory.node_events("0")
@@ -210,7 +207,7 @@ def test_two_nodes_may_make_the_directory_side_by_side(tmp_path, monkeypatch):
         assert name_of(share_directory(experiment, path, "name", "1")) == "name"
 
 
-def test_something_else_in_the_directory_is_refused(tmp_path: Path) -> None:
+def test_something_else_in_the_directory_is_refused(tmp_path):
     (tmp_path / "run").mkdir()
     (tmp_path / "run" / "thesis.tex").write_text("mine")
     with pytest.raises(RecordError):
@@ -255,12 +252,12 @@ def hold_lock(directory, pipe):
 
 
 @pytest.fixture
-def directory(tmp_path: Path) -> RunDirectory:
+def directory(tmp_path):
     return RunDirectory(tmp_path)
 
 
 @pytest.fixture
-def other(directory: RunDirectory):
+def other(directory):
     """A process that holds node `0`."""
     context = warm_up()
     ours, theirs = context.Pipe()
@@ -274,14 +271,14 @@ def other(directory: RunDirectory):
         started.join()
 
 
-def log_start(directory: RunDirectory, pid: int) -> None:
+def log_start(directory, pid):
     with RecordWriter(
         directory.node_events("0"), "run", "0", wall=lambda: datetime.now(UTC), time_s=lambda: 0.0
     ) as writer:
         writer.write(NodeStarted(pid=pid, address="tcp://a:1", control="ipc://c"))
 
 
-def test_a_frozen_process_is_named_and_a_killed_one_is_gone(directory: RunDirectory, other) -> None:
+def test_a_frozen_process_is_named_and_a_killed_one_is_gone(directory, other):
     log_start(directory, 1)
     log_start(directory, other.pid)
     os.kill(other.pid, signal.SIGSTOP)
@@ -294,14 +291,14 @@ def test_a_frozen_process_is_named_and_a_killed_one_is_gone(directory: RunDirect
         pass
 
 
-def test_other_nodes_of_the_run_do_not_matter(directory: RunDirectory, other) -> None:
+def test_other_nodes_of_the_run_do_not_matter(directory, other):
     with node_lock(directory, "1"):
         pass
     with pytest.raises(RecordError, match="running - at"), node_lock(directory, "0"):
         pytest.fail("two are one node")
 
 
-def test_asking_whether_a_node_runs_does_not_keep_it_from_starting(directory, monkeypatch) -> None:
+def test_asking_whether_a_node_runs_does_not_keep_it_from_starting(directory, monkeypatch):
     assert not is_locked(directory, "0")
     folder = directory.node_events("0").parent
     folder.mkdir(parents=True, exist_ok=True)
@@ -313,14 +310,14 @@ def test_asking_whether_a_node_runs_does_not_keep_it_from_starting(directory, mo
         assert is_locked(directory, "0")
 
 
-def test_whoever_lets_go_leaves_nothing(directory: RunDirectory) -> None:
+def test_whoever_lets_go_leaves_nothing(directory):
     for _ in range(2):
         with node_lock(directory, "0"):
             pass
     assert list(directory.node_events("0").parent.iterdir()) == []
 
 
-def test_where_nothing_can_be_locked_nothing_is_held(tmp_path: Path) -> None:
+def test_where_nothing_can_be_locked_nothing_is_held(tmp_path):
     """Whoever writes there next says what is wrong."""
     (tmp_path / "file").touch()
     with node_lock(RunDirectory(tmp_path / "file"), "0"):

@@ -5,7 +5,6 @@ import shutil
 import socket
 import tempfile
 import threading
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,7 +17,7 @@ from p2pgan.daemon.network.transport import Transport
 from tests.ports import free_addresses
 
 
-def found(findings: Iterator[doctor.Finding]) -> dict[str, doctor.Finding]:
+def found(findings):
     return {finding.check: finding for finding in findings}
 
 
@@ -71,7 +70,7 @@ def test_a_disk_that_is_full_or_slow_is_told(tmp_path, monkeypatch):
     monkeypatch.setattr(doctor, "_write_s", lambda folder: doctor.SLOW_WRITE_S + 1)
     assert found(doctor.machine(tmp_path, tmp_path, 0))["disk"].verdict == "warning"
 
-    def full(*arguments: object, **named: object) -> None:
+    def full(*arguments, **named):
         raise OSError(28, "No space left on device")
 
     monkeypatch.undo()
@@ -169,8 +168,8 @@ def test_something_else_that_listens_is_told(words):
     assert problem == "something else listens there"
 
 
-def _answer_once(listener: socket.socket, words: bytes) -> threading.Thread:
-    def answer() -> None:
+def _answer_once(listener, words):
+    def answer():
         conversation, _ = listener.accept()
         with conversation, suppress(OSError):  # who has heard enough hangs up
             conversation.sendall(words)

@@ -20,10 +20,10 @@ from tests.daemon.statistics import health_of
 class Clock:
     """Time that passes when a test says so."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.now = 100.0
 
-    def __call__(self) -> float:
+    def __call__(self):
         return self.now
 
 
@@ -39,7 +39,7 @@ def server(clock):
     made.close()
 
 
-def get(server: HealthServer, path: str, method: str = "GET") -> tuple[int, str]:
+def get(server, path, method="GET"):
     with closing(http.client.HTTPConnection(urlsplit(server.url).netloc, timeout=30)) as asking:
         asking.request(method, path)
         answer = asking.getresponse()
@@ -91,7 +91,7 @@ def test_other_questions_are_none(server, path, method, status):
     assert get(server, path, method)[0] == status
 
 
-def samples(server: HealthServer) -> dict[tuple[str, str], float]:
+def samples(server):
     """What a Prometheus server would read: values by name and label."""
     families = text_string_to_metric_families(get(server, "/metrics")[1])
     return {
@@ -153,7 +153,7 @@ def test_who_says_a_byte_now_and_then_keeps_nobody_out_for_long(server, clock, u
         assert until(lambda: answered(server)) == (200, "ok\n")
 
 
-def is_cut(reader: socket.socket) -> bool:
+def is_cut(reader):
     """Whether another byte of it is wanted no more."""
     try:
         reader.sendall(b"G")
@@ -162,7 +162,7 @@ def is_cut(reader: socket.socket) -> bool:
     return False
 
 
-def answered(server: HealthServer) -> tuple[int, str] | None:
+def answered(server):
     """The answer, unless we are turned away."""
     with suppress(ConnectionError):
         return get(server, "/healthz")

@@ -50,11 +50,11 @@ CONFIG = RunConfig(
 )
 
 
-def address(node: str) -> str:
+def address(node):
     return f"tcp://10.0.0.{1 + int(node)}:5550"
 
 
-def charter(*members: Member) -> Charter:
+def charter(*members):
     overlay = generate("ring", 4, np.random.default_rng(0))
     overlay = overlay.with_addresses({node: address(node) for node in overlay.nodes})
     base = [Member(node=node, address=address(node)) for node in overlay.nodes]

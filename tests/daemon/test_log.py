@@ -3,7 +3,6 @@
 import random
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -23,11 +22,11 @@ VECTOR = {"peer": "1", "round": 1, "nets": ["G", "D"], "exchange": "0.x.1"}
 class Written:
     """A writer that keeps bodies, or fails."""
 
-    def __init__(self, fails: bool = False) -> None:
-        self.bodies: list[Any] = []
+    def __init__(self, fails=False):
+        self.bodies = []
         self.fails = fails
 
-    def write(self, body: Any, *, clock: int) -> None:
+    def write(self, body, *, clock):
         if self.fails:
             raise RecordError(expected="room", got="none", at="disk")
         self.bodies.append((body, clock))
@@ -35,8 +34,8 @@ class Written:
 
 @pytest.fixture
 def log(tmp_path):
-    def make(writer: Written) -> tuple[Log, list[str]]:
-        said: list[str] = []
+    def make(writer):
+        said = []
         return Log(writer, RunDirectory(tmp_path), said.append), said  # type: ignore[arg-type]
 
     return make
@@ -112,7 +111,7 @@ def test_saved_is_said_only_of_the_node_s_last_state(log, seed):
 def test_the_detour_to_a_site_that_dials_out_is_no_news(
     tmp_path, callers, outward, inward, is_told
 ):
-    said: list[str] = []
+    said = []
     write = Log(Written(), RunDirectory(tmp_path), said.append, callers)
     fields = {"peer": "b", "outward": outward, "inward": inward}
     write(Record(kind="link_changed", fields=fields, clock=1))

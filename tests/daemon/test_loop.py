@@ -2,11 +2,9 @@
 
 import math
 import threading
-from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
-from typing import Any
 from unittest.mock import Mock
 
 import msgspec
@@ -15,7 +13,7 @@ import zmq
 
 from p2pgan.daemon import control
 from p2pgan.daemon.control import ask
-from p2pgan.daemon.health import NO_WAY_S, OPEN, Health
+from p2pgan.daemon.health import NO_WAY_S, OPEN
 from p2pgan.daemon.loop import HEALTH_S, POLL_MAX_S, NodeLoop, Services, Trainer
 from p2pgan.daemon.network.sockets import RUBBISH_MAX
 from p2pgan.daemon.network.transport import ControlRequest, Transport
@@ -34,17 +32,15 @@ from p2pgan.record.schema import LinkChanged, PeerRefused, RoundFinished
 from tests.daemon.statistics import STATISTICS
 from tests.ports import free_addresses
 
-Until = Callable[[Callable[[], Any]], Any]
-
 
 class Node:
     """One node in a thread of its own."""
 
-    def __init__(self, name: str, addresses: dict[str, str], work: Any, **changes: Any) -> None:
+    def __init__(self, name, addresses, work, **changes):
         self.name, self.work = name, work
-        self.log: list[Record] = []
+        self.log = []
         self.draws = 0
-        self.ended: Ended | None = None
+        self.ended = None
         self.transport = Transport(
             addresses[name], {peer: a for peer, a in addresses.items() if peer != name}
         )
@@ -59,7 +55,7 @@ class Node:
         for own in ("last_step", "weighting"):
             if changes.get(own) is not None:
                 changes[own] = changes[own](name)
-        fields: dict[str, Any] = {"iterations": 60, "exchange_every": 2, "drain_s": 30.0}
+        fields = {"iterations": 60, "exchange_every": 2, "drain_s": 30.0}
         settings = PeerSettings(
             identity=identity,
             neighbors=neighbors,
@@ -75,28 +71,28 @@ class Node:
             self.loop.watch(watcher)
         self.thread = threading.Thread(target=self._run, name=name)
 
-    def _next(self, ready: Sequence[str]) -> Sequence[str]:
+    def _next(self, ready):
         """One after the other, so that everybody's turn comes soon."""
         self.draws += 1
         return [ready[self.draws % len(ready)]]
 
-    def _run(self) -> None:
+    def _run(self):
         try:
             self.ended = self.loop.run(pid=1)
         finally:
             self.trainer.close(30.0)
             self.transport.close()
 
-    def kinds(self, kind: str) -> list[Any]:
+    def kinds(self, kind):
         return [dict(record.fields) for record in list(self.log) if record.kind == kind]
 
 
 @pytest.fixture
-def start(tiny_work: Callable[..., Any]) -> Iterator[Callable[..., list[Node]]]:
+def start(tiny_work):
     """Starts nodes that all know each other; stops what is left of them at the end."""
-    started: list[Node] = []
+    started = []
 
-    def start_(names: str, run: str = "", **changes: Any) -> list[Node]:
+    def start_(names, run="", **changes):
         addresses = free_addresses(names)
         starts, gate = changes.pop("starts", {}), changes.pop("gate", None)
         nodes = [
@@ -118,7 +114,7 @@ def start(tiny_work: Callable[..., Any]) -> Iterator[Callable[..., list[Node]]]:
         assert not node.thread.is_alive()
 
 
-def check_accounts(nodes: list[Node]) -> None:
+def check_accounts(nodes):
     sent = [fields["exchange"] for node in nodes for fields in node.kinds("vector_sent")]
     ends = {
         fields["exchange"]
@@ -132,7 +128,7 @@ def check_accounts(nodes: list[Node]) -> None:
 
 
 @pytest.mark.always
-def test_nodes_meet_exchange_and_part(start: Callable[..., list[Node]], until: Until) -> None:
+def test_nodes_meet_exchange_and_part(start, until):
     nodes = start("ABC")
     until(lambda: all(node.ended for node in nodes))
     for node in nodes:
@@ -147,9 +143,7 @@ def test_nodes_meet_exchange_and_part(start: Callable[..., list[Node]], until: U
 
 @pytest.mark.slow
 @pytest.mark.parametrize("exchange", ["mass", "pair"])
-def test_mass_and_pairs_go_over_real_sockets(
-    start: Callable[..., list[Node]], until: Until, exchange: str
-) -> None:
+def test_mass_and_pairs_go_over_real_sockets(start, until, exchange):
     """All that is sent has an end."""
     weightings = {name: SumWeights(conserves=True) for name in "ABC"}
     nodes = start(
@@ -162,9 +156,7 @@ def test_mass_and_pairs_go_over_real_sockets(
     check_accounts(nodes)
 
 
-def test_a_stop_is_quick_and_leaves_nothing_unaccounted(
-    start: Callable[..., list[Node]], until: Until
-) -> None:
+def test_a_stop_is_quick_and_leaves_nothing_unaccounted(start, until):
     nodes = start("ABC", iterations=10_000_000)
     until(lambda: all(node.kinds("vector_received") for node in nodes))
     for node in nodes:
@@ -177,7 +169,7 @@ def test_a_stop_is_quick_and_leaves_nothing_unaccounted(
     check_accounts(nodes)
 
 
-def test_an_abort_waits_for_nobody(start: Callable[..., list[Node]], until: Until) -> None:
+def test_an_abort_waits_for_nobody(start, until):
     (node,) = start("AB", run="A", wait_s=1e6)
     until(lambda: node.kinds("node_started"))
     node.loop.wish(ev.Abort(reason="interrupted"))
@@ -185,9 +177,7 @@ def test_an_abort_waits_for_nobody(start: Callable[..., list[Node]], until: Unti
     assert node.ended == Ended(reason="interrupted")
 
 
-def test_a_node_is_asked_and_stopped_through_its_control_socket(
-    start: Callable[..., list[Node]], until: Until
-) -> None:
+def test_a_node_is_asked_and_stopped_through_its_control_socket(start, until):
     a, b = start("AB", iterations=10_000_000)
     until(lambda: a.kinds("vector_mixed"))
     address = a.kinds("node_started")[0]["control"]
@@ -206,14 +196,12 @@ def test_a_node_is_asked_and_stopped_through_its_control_socket(
     assert b.ended is None
 
 
-def test_a_node_pauses_scores_and_goes_on_through_its_control_socket(
-    start: Callable[..., list[Node]], until: Until
-) -> None:
+def test_a_node_pauses_scores_and_goes_on_through_its_control_socket(start, until):
     a, b = start("AB", iterations=10_000_000)
     until(lambda: a.kinds("vector_mixed"))
     address = a.kinds("node_started")[0]["control"]
 
-    def ask_a(question: control.Request) -> Any:
+    def ask_a(question):
         return control.request(address, question, 30.0)
 
     assert ask_a(control.ScoresRequest()) == control.ScoresAnswer(node="A")
@@ -230,15 +218,13 @@ def test_a_node_pauses_scores_and_goes_on_through_its_control_socket(
     assert b.ended is None
 
 
-def test_a_node_that_is_about_to_end_declines(
-    start: Callable[..., list[Node]], until: Until
-) -> None:
+def test_a_node_that_is_about_to_end_declines(start, until):
     """It waits for a peer that never says goodbye: its own."""
     (a,) = start("AB", run="A", wait_s=0.0, iterations=10_000_000)
     until(lambda: a.kinds("round_finished"))
     reached, go_on = threading.Event(), threading.Event()
 
-    def gate() -> None:
+    def gate():
         reached.set()
         go_on.wait(60.0)
 
@@ -253,9 +239,7 @@ def test_a_node_that_is_about_to_end_declines(
 
 
 @pytest.mark.slow
-def test_a_training_that_hangs_shows_and_so_does_its_end(
-    start: Callable[..., list[Node]], until: Until
-) -> None:
+def test_a_training_that_hangs_shows_and_so_does_its_end(start, until):
     """The loop goes on: it answers, and takes the vectors of others."""
     a, b = start("AB", iterations=10_000_000, stalled_s=0.3)
     until(lambda: a.kinds("vector_mixed"))
@@ -274,10 +258,8 @@ def test_a_training_that_hangs_shows_and_so_does_its_end(
     assert b.ended is None
 
 
-def test_watchers_are_told_the_first_and_the_last_word(
-    start: Callable[..., list[Node]], until: Until
-) -> None:
-    told: list[Health] = []
+def test_watchers_are_told_the_first_and_the_last_word(start, until):
+    told = []
     (a,) = start("AB", run="A", wait_s=0.0, watcher=told.append)
     until(lambda: a.ended)
     a.thread.join(30.0)
@@ -287,12 +269,10 @@ def test_watchers_are_told_the_first_and_the_last_word(
     assert [health.at_s for health in told] == sorted(health.at_s for health in told)
 
 
-def test_a_failure_of_the_work_ends_that_node_alone(
-    start: Callable[..., list[Node]], until: Until
-) -> None:
+def test_a_failure_of_the_work_ends_that_node_alone(start, until):
     a, b = start("AB", iterations=2_000)
 
-    def gate() -> None:
+    def gate():
         raise RuntimeError("broken")
 
     until(lambda: a.kinds("vector_mixed"))
@@ -305,9 +285,7 @@ def test_a_failure_of_the_work_ends_that_node_alone(
     check_accounts([a, b])
 
 
-def test_a_second_process_under_one_id_is_turned_away(
-    start: Callable[..., list[Node]], until: Until, tiny_work: Callable[..., Any]
-) -> None:
+def test_a_second_process_under_one_id_is_turned_away(start, until, tiny_work):
     a, b = start("AB", iterations=10_000_000)
     until(lambda: a.kinds("vector_mixed"))
     double = Node(
@@ -327,9 +305,7 @@ def test_a_second_process_under_one_id_is_turned_away(
     assert b.ended is None
 
 
-def test_a_node_lives_through_garbage_and_goes_on_exchanging(
-    start: Callable[..., list[Node]], until: Until
-) -> None:
+def test_a_node_lives_through_garbage_and_goes_on_exchanging(start, until):
     a, b = start("AB", iterations=10_000_000)
     until(lambda: a.kinds("vector_mixed"))
     address = a.kinds("node_started")[0]["control"]
@@ -340,7 +316,7 @@ def test_a_node_lives_through_garbage_and_goes_on_exchanging(
             stranger.send_multipart([bytes(size % 97), bytes(size % 13)][: 1 + size % 2])
         stranger.send(bytes(3_000_000))
 
-        def malformed() -> int:
+        def malformed():
             answer = control.request(address, control.StatusRequest(), 30.0)
             assert isinstance(answer, control.StatusAnswer)
             return answer.malformed
@@ -351,9 +327,7 @@ def test_a_node_lives_through_garbage_and_goes_on_exchanging(
     assert a.ended is b.ended is None
 
 
-def test_traffic_is_written_after_rounds_and_before_the_last_word(
-    start: Callable[..., list[Node]], until: Until
-) -> None:
+def test_traffic_is_written_after_rounds_and_before_the_last_word(start, until):
     """Each record holds what came since the last, so their sum is what was sent in all. A round in
     which nothing came or went has none."""
 
@@ -378,7 +352,7 @@ def test_traffic_is_written_after_rounds_and_before_the_last_word(
 class Bench:
     """A loop in virtual time, around a machine that gives `orders` at its start."""
 
-    def __init__(self, *orders: do.Instruction, **more) -> None:
+    def __init__(self, *orders, **more):
         self.now, self.orders = 0.0, list(orders)
         self.heard, self.log, self.told, self.turns = [], [], [], []
         self.machine = SimpleNamespace(

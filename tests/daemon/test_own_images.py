@@ -25,20 +25,20 @@ NODES = ("a", "b")
 class Wiretap:
     """Passes on what is sent to a node, both ways, and keeps all of it."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port):
         self.heard = bytearray()
         self._port = port
         self._server = socket.create_server(("127.0.0.1", 0))
         self.port = self._server.getsockname()[1]
         threading.Thread(target=self._accept, daemon=True).start()
 
-    def _accept(self) -> None:
+    def _accept(self):
         with suppress(OSError):
             while True:
                 caller, _ = self._server.accept()
                 threading.Thread(target=self._join, args=(caller,), daemon=True).start()
 
-    def _join(self, caller: socket.socket) -> None:
+    def _join(self, caller):
         try:
             node = socket.create_connection(("127.0.0.1", self._port))
         except OSError:  # it does not listen yet: the caller tries again
@@ -50,7 +50,7 @@ class Wiretap:
             self._pass_on(caller, node)
             back.join()
 
-    def _pass_on(self, source: socket.socket, sink: socket.socket) -> None:
+    def _pass_on(self, source, sink):
         with suppress(OSError):
             while data := source.recv(1 << 16):
                 self.heard += data
@@ -59,7 +59,7 @@ class Wiretap:
             with suppress(OSError):
                 end.shutdown(socket.SHUT_RDWR)
 
-    def close(self) -> None:
+    def close(self):
         self._server.close()
 
 

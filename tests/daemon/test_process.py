@@ -14,7 +14,6 @@ import urllib.request
 from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 from unittest.mock import Mock
 
 import msgspec
@@ -47,14 +46,14 @@ from tests.daemon.plans import CONFIG, addressed, experiment_of, plan_of
 from tests.daemon.statistics import health_of
 
 
-def logged(tmp_path: Path) -> list[dict[str, Any]]:
+def logged(tmp_path):
     lines = (tmp_path / "nodes" / "0" / "events.jsonl").read_text().splitlines()
     return [json.loads(line) for line in lines]
 
 
 def test_a_node_runs_logs_scores_and_saves(tmp_path):
     experiment = experiment_of(tmp_path)
-    said: list[str] = []
+    said = []
     before = signal.getsignal(signal.SIGINT)
     status = process.run_node(plan_of(experiment, tmp_path), said.append, experiment)
     assert status == 0
@@ -87,7 +86,7 @@ def test_signals(tmp_path, signals, status, reason, is_saved):
     every = ScoreConfig(samples=20, every=1)
     experiment = experiment_of(tmp_path, iterations=10**8, score=every)
 
-    def say(line: str) -> None:
+    def say(line):
         if line.startswith("iteration 2/"):
             for number in signals:
                 os.kill(os.getpid(), number)
@@ -104,10 +103,10 @@ def test_systemd_and_whoever_asks_are_told_how_the_node_is(tmp_path):
     """From the first word to the last; the metrics are those of this node."""
     daemon = msgspec.structs.replace(CONFIG.daemon, http="0")
     experiment = experiment_of(tmp_path, iterations=60, daemon=daemon)
-    asked: list[str] = []
-    urls: list[str] = []
+    asked = []
+    urls = []
 
-    def say(line: str) -> None:
+    def say(line):
         if "health and metrics at" in line:
             urls.append(line.split()[-1])
         elif line.startswith("iteration") and not asked:
@@ -131,12 +130,12 @@ def test_systemd_and_whoever_asks_are_told_how_the_node_is(tmp_path):
 
 
 def test_a_fault_in_the_work_is_told_with_its_traceback(tmp_path, monkeypatch):
-    def broken(self: object, iterations: int) -> tuple[float, float]:
+    def broken(self, iterations):
         raise ZeroDivisionError("in the middle")
 
     monkeypatch.setattr(CohortWork, "train", broken)
     experiment = experiment_of(tmp_path)
-    said: list[str] = []
+    said = []
     with pytest.raises(P2PGanError, match="in the middle"):
         process.run_node(plan_of(experiment, tmp_path), said.append, experiment)
     assert "Traceback" in said[-1]
@@ -144,7 +143,7 @@ def test_a_fault_in_the_work_is_told_with_its_traceback(tmp_path, monkeypatch):
 
 
 def test_an_error_of_ours_in_the_work_stays_what_it_is(tmp_path, monkeypatch):
-    def full(self: object, state: bytes) -> Path:
+    def full(self, state):
         del state
         raise RecordError(expected="room", got="none", at="disk")
 
@@ -161,7 +160,7 @@ def test_a_full_disk_ends_a_run_only_at_its_end(tmp_path, monkeypatch, failures)
     left = [failures]
     save = CohortWork.save
 
-    def full(self: CohortWork, state: bytes) -> Path:
+    def full(self, state):
         left[0] -= 1
         if left[0] >= 0:
             raise CheckpointError(expected="room", got="none", at="disk")
@@ -224,7 +223,7 @@ def test_who_is_there_already_is_not_started_beside_itself(tmp_path):
 def test_a_listener_that_is_gone_does_not_stop_the_node(tmp_path):
     """As when the terminal is closed, or the disk with the node's words is full."""
 
-    def gone(line: str) -> None:
+    def gone(line):
         raise BrokenPipeError
 
     experiment = experiment_of(tmp_path)
@@ -274,7 +273,7 @@ def test_who_has_no_checkpoint_begins_anew_in_its_log(tmp_path, closed_address, 
         tmp_path / "star.json",
     )
     plan = plan_of(experiment, tmp_path, node=node, overlay_file=tmp_path / "star.json")
-    said: list[str] = []
+    said = []
     for resume in (False, True):
         with pytest.raises(TransportError):
             process.run_node(dataclasses.replace(plan, resume=resume), said.append, experiment)
@@ -296,14 +295,14 @@ def test_a_full_disk_keeps_nobody_from_starting_again(tmp_path, monkeypatch):
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     score = CohortWork.score
 
-    def freed(self: CohortWork) -> Any:
+    def freed(self):
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
         return score(self)
 
     monkeypatch.setattr(CohortWork, "score", freed)
     RunDirectory(tmp_path).checkpoint("0").unlink()
     size = (tmp_path / "nodes" / "0" / "events.jsonl").stat().st_size
-    said: list[str] = []
+    said = []
     try:
         resource.setrlimit(resource.RLIMIT_FSIZE, (size, hard))
         again = dataclasses.replace(plan, resume=True)

@@ -3,25 +3,22 @@
 import random
 import threading
 import zlib
-from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
-from typing import Any
 
 import pytest
 
 from p2pgan.daemon import remote_logs as module
 from p2pgan.daemon.remote_logs import PLAIN_BYTES, READERS_MAX, LogServer, Mirror
-from p2pgan.errors import P2PGanError, RecordError, RemoteProtocolError, TransportError
+from p2pgan.errors import RecordError, RemoteProtocolError, TransportError
 from p2pgan.protocol.links.charter import Charter
-from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, Member, Message, ReadLog, Refuse
+from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, Member, ReadLog, Refuse
 
 
-def librarian(log: Path, *readers: str, woken: threading.Event | None = None) -> LogServer:
+def librarian(log, *readers, woken=None):
     return LogServer(log, "a", "r", readers, (woken or threading.Event()).set)
 
 
-def whole(lends: LogServer, begin: int = 0) -> bytes:
+def whole(lends, begin=0):
     """All from there on, as a reader puts it together."""
     found = b""
     while True:
@@ -109,21 +106,19 @@ OVERLAY = '{"nodes": [{"id": "a"}, {"id": "b"}], "edges": [{"source": "a", "targ
 class Elsewhere:
     """Nodes by address; what they answer can be changed."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder):
         self.logs = {f"tcp://{node}:1": folder / node / "events.jsonl" for node in "ab"}
         for node, log in zip("ab", self.logs.values(), strict=True):
             log.parent.mkdir()
             log.write_text(f'{{"node":"{node}"}}\n' * 5000)
-        self.answers: dict[str, Callable[[Message], Message]] = {
-            address: self._lending(log) for address, log in self.logs.items()
-        }
+        self.answers = {address: self._lending(log) for address, log in self.logs.items()}
         self.tells = True
 
     @staticmethod
-    def _lending(log: Path) -> Callable[[Message], Message]:
+    def _lending(log):
         lends = LogServer(log, log.parent.name, "demo", (), lambda: None)
 
-        def say(message: Message) -> Message:
+        def say(message):
             assert isinstance(message, ReadLog)
             begin, data = lends.part(message.begin)
             return LogPart(clock=0, node=log.parent.name, run="demo", begin=begin, data=data)
@@ -131,19 +126,19 @@ class Elsewhere:
         return say
 
     @contextmanager
-    def conversation(self, address: str, *_: Any) -> Iterator[Callable[[Message], Message]]:
+    def conversation(self, address, *_):
         if address not in self.answers:
             raise _nobody(address)
         yield self.answers[address]
 
-    def ask(self, address: str, *_: Any) -> Charter:
+    def ask(self, address, *_):
         if not self.tells:
             raise _nobody(address)
         members = tuple(Member(node=where[6], address=where) for where in self.logs)
         return Charter(run="demo", config="nodes = 2\n", overlay=OVERLAY, members=members)
 
 
-def _nobody(address: str) -> P2PGanError:
+def _nobody(address):
     return TransportError(expected="an answer", got="none", at=address)
 
 
@@ -157,7 +152,7 @@ def elsewhere(tmp_path, monkeypatch):
     return nodes
 
 
-def copied(out: Path, *addresses: str, told: list[str] | None = None) -> dict[str, str]:
+def copied(out, *addresses, told=None):
     """The logs in a copy, by node."""
     lines = [] if told is None else told
     directory = Mirror(addresses or ["tcp://a:1"], None, lines.append).copy(out)
@@ -186,7 +181,7 @@ def test_without_a_word_of_the_others_those_named_are_copied(elsewhere, tmp_path
 
 def test_who_is_not_there_is_told_of_unless_it_was_named(elsewhere, tmp_path):
     del elsewhere.answers["tcp://b:1"]
-    told: list[str] = []
+    told = []
     assert copied(tmp_path / "copy", told=told).keys() == {"a"}
     assert len(told) == 1
     with pytest.raises(TransportError):
@@ -199,8 +194,8 @@ def test_a_folder_with_other_things_is_left_alone(elsewhere, tmp_path):
         copied(tmp_path / "there")
 
 
-def part(**fields: Any) -> LogPart:
-    said: dict[str, Any] = {"clock": 0, "node": "a", "run": "demo", "begin": 0, "data": b""}
+def part(**fields):
+    said = {"clock": 0, "node": "a", "run": "demo", "begin": 0, "data": b""}
     return LogPart(**(said | fields))
 
 
@@ -226,7 +221,7 @@ def test_a_member_may_say_anything(elsewhere, tmp_path, answer):
 def test_a_member_speaks_for_itself_alone(elsewhere, tmp_path):
     lines = zlib.compress(b"made up")
     elsewhere.answers["tcp://b:1"] = lambda _: part(node="a", data=lines)
-    told: list[str] = []
+    told = []
     assert copied(tmp_path / "copy", told=told)["a"] == elsewhere.logs["tcp://a:1"].read_text()
     assert "claims to be `a`" in told[0]
 
@@ -235,7 +230,7 @@ def test_who_is_read_twice_at_a_time_is_copied_once(elsewhere, tmp_path):
     """By another name of its machine, say, or by another process."""
     alone, is_nested = elsewhere.answers["tcp://a:1"], False
 
-    def say(message: Message) -> Message:
+    def say(message):
         nonlocal is_nested
         answer = alone(message)
         if not is_nested and (tmp_path / "copy" / "nodes").exists():

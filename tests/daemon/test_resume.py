@@ -3,8 +3,6 @@
 import dataclasses
 import os
 import signal
-from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -14,7 +12,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.node.saving import previous_of
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.problems import INCOMPLETE, SUCCEEDED
 from p2pgan.record.rundir import RunDirectory
@@ -36,15 +33,15 @@ CONFIG = RunConfig(
 )
 
 
-def experiment_of(tmp_path: Path, **changes: Any) -> LoadedPlan:
+def experiment_of(tmp_path, **changes):
     return prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path)
 
 
-def stopped_after(plan: process.Launch, experiment: LoadedPlan, scores: int) -> None:
+def stopped_after(plan, experiment, scores):
     """Runs it until it has told so many scores; it may have begun its next round by then."""
     told = [0]
 
-    def say(line: str) -> None:
+    def say(line):
         told[0] += "FID" in line
         if "FID" in line and told[0] == scores:
             os.kill(os.getpid(), signal.SIGTERM)
@@ -89,7 +86,7 @@ def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path):
     expected = contents(path, experiment.model)
     (tmp_path / "nodes" / "0" / ".checkpoint.safetensors.1.part").write_bytes(b"half")
     path.write_bytes(path.read_bytes()[:-1])
-    said: list[str] = []
+    said = []
     again = dataclasses.replace(plan, resume=True)
     assert process.run_node(again, said.append, experiment) == SUCCEEDED
     assert f"from {previous_of(path)}" in said[0]
@@ -114,7 +111,7 @@ def test_a_disk_that_fails_for_a_while_is_borne(tmp_path, monkeypatch):
     left = [2]
     fsync = os.fsync
 
-    def refuse(number: int) -> None:
+    def refuse(number):
         left[0] -= 1
         if left[0] >= 0:
             raise OSError(5, "Input/output error")

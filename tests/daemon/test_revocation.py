@@ -1,7 +1,5 @@
 """A key that is taken away while a run goes on."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.config.run import RunConfig
@@ -9,7 +7,7 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import control
 from p2pgan.daemon.network.keys import AUTHORIZED
 from p2pgan.daemon.up.supervisor import UpOptions, gathered
-from p2pgan.record.rundir import RunDirectory, records_of
+from p2pgan.record.rundir import records_of
 from p2pgan.record.schema import KINDS
 
 pytestmark = pytest.mark.slow
@@ -24,14 +22,14 @@ CONFIG = RunConfig(
 )
 
 
-def told(directory: RunDirectory, node: str, kind: str, peer: str | None = None) -> list[Any]:
+def told(directory, node, kind, peer=None):
     """What a node has recorded so far of a peer."""
     found = (record for record in records_of(directory) if record.node == node)
     bodies = [record.body for record in found if isinstance(record.body, KINDS[kind])]
     return [body for body in bodies if peer in (None, getattr(body, "peer", None))]
 
 
-def status(directory: RunDirectory, node: str) -> control.StatusAnswer:
+def status(directory, node):
     (started,) = told(directory, node, "node_started")
     answer = control.request(started.control, control.StatusRequest(), 30.0)
     assert isinstance(answer, control.StatusAnswer)

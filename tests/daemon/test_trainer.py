@@ -5,7 +5,6 @@ import platform
 import threading
 import time
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -31,9 +30,9 @@ def trainer(work):
 def test_every_job_comes_back_as_an_event(trainer, until):
     for job in (do.Train(iterations=9), do.Mix(arrivals=()), do.Score(), do.Save()):
         trainer.give(job)
-    events: list[ev.Event] = []
+    events = []
 
-    def all_done() -> bool:
+    def all_done():
         events.extend(done.event for done in trainer.outcomes())
         return len(events) == 4
 
@@ -51,9 +50,9 @@ def test_a_pair_is_judged_and_adopted(trainer, work, until):
     pair = Arrival(peer="b", exchange="b.1", nets=("G", "D"), round=1, data=data, origin="b")
     trainer.give(do.Judge(arrival=pair))
     trainer.give(do.Adopt(arrival=pair))
-    events: list[ev.Event] = []
+    events = []
 
-    def both_done() -> bool:
+    def both_done():
         events.extend(done.event for done in trainer.outcomes())
         return len(events) == 2
 
@@ -90,7 +89,7 @@ def test_a_stop_ends_training_after_a_slice(trainer, work, until):
     begun = threading.Event()
     go_on = threading.Event()
 
-    def gate() -> None:
+    def gate():
         begun.set()
         assert go_on.wait(30.0)
 
@@ -117,13 +116,13 @@ def test_slices_follow_from_how_long_they_take(trainer, work, monkeypatch, until
     monkeypatch.setattr(time, "monotonic", lambda: now[0])
     inner = work.train
 
-    def train(iterations: int) -> Any:
+    def train(iterations):
         now[0] += 0.01 * iterations
         return inner(iterations)
 
     work.train = train
     trainer.give(do.Train(iterations=500))
-    done: list[Any] = []
+    done = []
     while not done:
         done = trainer.outcomes()
     assert sum(work.slices) == 500
@@ -133,7 +132,7 @@ def test_slices_follow_from_how_long_they_take(trainer, work, monkeypatch, until
 
 
 def test_a_failure_reaches_the_loop(trainer, work, until):
-    def gate() -> None:
+    def gate():
         raise MemoryError("not enough\nof it")
 
     work.gate = gate
@@ -144,7 +143,7 @@ def test_a_failure_reaches_the_loop(trainer, work, until):
 
 
 def test_networks_that_cannot_be_built_reach_the_loop(until):
-    def make() -> Any:
+    def make():
         raise RuntimeError("no such device")
 
     trainer = Trainer(make, lambda: None)
@@ -157,14 +156,14 @@ def test_networks_that_cannot_be_built_reach_the_loop(until):
 class Clock:
     """Time that passes when a test says so."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.now = 0.0
 
-    def __call__(self) -> float:
+    def __call__(self):
         return self.now
 
 
-def stalls(trainer: Trainer, clock: Clock, turns: int) -> bool:
+def stalls(trainer, clock, turns):
     """Whether it has stalled after so many turns of a loop, of a second each."""
     for _ in range(turns):
         clock.now += 1.0
@@ -186,7 +185,7 @@ def test_a_thread_that_gives_no_sign_has_stalled(work, monkeypatch, first, job, 
     monkeypatch.setattr(time, "monotonic", clock)
     begun, go_on = threading.Event(), threading.Event()
 
-    def hang() -> None:
+    def hang():
         begun.set()
         go_on.wait()
 
@@ -230,11 +229,11 @@ def test_a_slow_machine_gets_longer_for_an_iteration(work, monkeypatch, took_s, 
     trainer.close(30.0)
 
 
-def building(work: Any) -> tuple[Trainer, threading.Event]:
+def building(work):
     """A trainer whose networks are being built, and what lets that go on."""
     begun, go_on = threading.Event(), threading.Event()
 
-    def make() -> Any:
+    def make():
         begun.set()
         go_on.wait()
         return work

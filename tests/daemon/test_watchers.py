@@ -13,7 +13,7 @@ from tests.daemon.statistics import health_of
 
 
 def test_http_is_off_unless_wanted():
-    said: list[str] = []
+    said = []
     with watchers("", {}, said.append) as told:
         assert told == []
     assert said == []
@@ -25,7 +25,7 @@ def test_systemd_watches_where_it_listens(tmp_path):
 
 
 def test_where_it_answers_is_said():
-    said: list[str] = []
+    said = []
     with watchers("0", {}, said.append) as told:
         for watcher in told:
             watcher(health_of())
@@ -41,13 +41,13 @@ def test_an_address_that_is_none_is_refused():
 class Systemd:
     """The other end of the socket."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name):
         self.variables = {"NOTIFY_SOCKET": name}
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.socket.bind("\0" + name[1:] if name.startswith("@") else name)
         self.socket.setblocking(False)
 
-    def heard(self) -> list[list[str]]:
+    def heard(self):
         """The lines of each datagram that has come."""
         found = []
         while True:
@@ -67,7 +67,7 @@ def systemd(request, tmp_path):
 
 @pytest.fixture
 def notifier(systemd):
-    def make(**variables: str) -> Notifier:
+    def make(**variables):
         return Notifier({**systemd.variables, **variables})
 
     return make

@@ -3,7 +3,6 @@
 import os
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
 import pytest
 
@@ -53,7 +52,7 @@ class Run:
         path.mkdir(parents=True)
         (path / "run.toml").write_text("nodes = 2\n")
         edge = [{"source": "a", "target": "b"}]
-        tables: dict[str, Any] = {"nodes": [{"id": "a"}, {"id": "b"}], "edges": edge}
+        tables = {"nodes": [{"id": "a"}, {"id": "b"}], "edges": edge}
         (path / "overlay.json").write_bytes(encode(tables | {"graph": {"name": "two"}}))
         self.directory = RunDirectory.open(path)
         self.write(

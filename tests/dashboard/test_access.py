@@ -1,7 +1,6 @@
 """The host names that a user allows."""
 
 import asyncio
-from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 import httpx
@@ -122,7 +121,7 @@ def test_nothing_can_be_changed(method):
 
 @pytest.mark.parametrize("path", ["/", "/?token=right", "/healthz"])
 def test_every_answer_tells_browsers_what_to_allow(path):
-    headers: Mapping[str, str] = ask(path).headers
+    headers = ask(path).headers
     assert HEADERS.items() <= {name: headers[name] for name in HEADERS}.items()
     assert "unsafe" not in HEADERS["Content-Security-Policy"]
 

@@ -6,7 +6,6 @@ import os
 import shutil
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
 from unittest.mock import Mock
 
 import httpx
@@ -120,7 +119,7 @@ def test_nothing_else_is_served(ask, path, status):
 def test_the_past_is_played_to_its_end(ask):
     told = events(ask(f"{RUN}/events?from_s=0.5&speed=1000"))
     assert [kind for kind, _, _ in told][-2:] == ["frame", "end"]
-    changed: dict[str, Any] = {}
+    changed = {}
     for _, _, data in told[:-1]:
         changed |= data["nodes"].get("0", {})
     assert changed == {

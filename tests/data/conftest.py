@@ -9,18 +9,17 @@ import numpy as np
 import pytest
 
 WriteMnist = Callable[..., Path]
-WriteCifar = Callable[..., Path]
 
 
-def _idx(array: np.ndarray) -> bytes:
+def _idx(array):
     return struct.pack(f">BBBB{array.ndim}I", 0, 0, 8, array.ndim, *array.shape) + array.tobytes()
 
 
 @pytest.fixture
-def write_mnist(tmp_path: Path) -> WriteMnist:
+def write_mnist(tmp_path):
     """Writes a small MNIST and returns the data directory; gzipped unless told otherwise."""
 
-    def write(train: int = 30, test: int = 10, *, packed: bool = True) -> Path:
+    def write(train=30, test=10, *, packed=True):
         folder = tmp_path / "mnist"
         folder.mkdir(exist_ok=True)
         rng = np.random.default_rng(1)
@@ -40,10 +39,10 @@ def write_mnist(tmp_path: Path) -> WriteMnist:
 
 
 @pytest.fixture
-def write_cifar(tmp_path: Path) -> WriteCifar:
+def write_cifar(tmp_path):
     """Writes the named CIFAR-10 batches of a few records each, returns the data directory."""
 
-    def write(*stems: str, count: int = 4) -> Path:
+    def write(*stems, count=4):
         folder = tmp_path / "cifar-10-batches-bin"
         folder.mkdir(exist_ok=True)
         for number, stem in enumerate(stems):

@@ -12,7 +12,7 @@ from p2pgan.errors import DataError
 from p2pgan.seeds import stream
 
 
-def sampler(size: int, batch_size: int, seed: int = 0) -> BatchSampler:
+def sampler(size, batch_size, seed=0):
     return BatchSampler(np.arange(100, 100 + size), batch_size, np.random.default_rng(seed))
 
 
@@ -22,9 +22,7 @@ def sampler(size: int, batch_size: int, seed: int = 0) -> BatchSampler:
     st.integers(0, 2**32 - 1),
     st.data(),
 )
-def test_the_stream_does_not_depend_on_how_it_is_taken(
-    size: int, counts: list[int], seed: int, data: st.DataObject
-) -> None:
+def test_the_stream_does_not_depend_on_how_it_is_taken(size, counts, seed, data):
     """A daemon takes one batch at a time, the simulator a thousand: both must train alike."""
     batch_size = data.draw(st.integers(1, size))
     in_parts, at_once = sampler(size, batch_size, seed), sampler(size, batch_size, seed)
@@ -34,34 +32,34 @@ def test_the_stream_does_not_depend_on_how_it_is_taken(
 
 
 @given(st.integers(1, 30), st.data())
-def test_every_pass_holds_every_image_once(size: int, data: st.DataObject) -> None:
+def test_every_pass_holds_every_image_once(size, data):
     batch_size = data.draw(st.integers(1, size))
     stream = sampler(size, batch_size).take(3 * size).reshape(-1)
     for start in range(0, len(stream) - size + 1, size):
         assert sorted(stream[start : start + size]) == list(range(100, 100 + size))
 
 
-def test_passes_are_shuffled_differently_and_by_the_seed() -> None:
+def test_passes_are_shuffled_differently_and_by_the_seed():
     stream = sampler(50, 50).take(2)
     assert (stream[0] != stream[1]).any()
     assert (sampler(50, 50, seed=1).take(1) != stream[:1]).any()
     assert (sampler(50, 50, seed=0).take(1) == stream[:1]).all()
 
 
-def test_batches_are_int64_of_the_asked_shape() -> None:
+def test_batches_are_int64_of_the_asked_shape():
     assert sampler(10, 4).take(3).shape == (3, 4)
     assert sampler(10, 4).take(3).dtype == np.int64
     assert sampler(10, 4).take(0).shape == (0, 4)
 
 
 @pytest.mark.parametrize("batch_size", [0, 11])
-def test_a_batch_larger_than_the_shard_is_refused(batch_size: int) -> None:
+def test_a_batch_larger_than_the_shard_is_refused(batch_size):
     with pytest.raises(DataError, match=f"1 to 10.*got `{batch_size}`"):
         sampler(10, batch_size)
 
 
 @pytest.mark.parametrize("taken", [0, 1, 3, 5, 6, 11])
-def test_a_sampler_goes_on_where_another_stood(taken: int) -> None:
+def test_a_sampler_goes_on_where_another_stood(taken):
     """Amid a pass, and between two."""
     shard = np.arange(100, 115)
     one, other = (BatchSampler(shard, 3, stream(0, "n", "batches")) for _ in "ab")
@@ -76,12 +74,12 @@ def test_a_sampler_goes_on_where_another_stood(taken: int) -> None:
 
 
 @pytest.mark.parametrize("where", ["", "3", "x 1 2 3 4", "3 1 2 3"])
-def test_a_position_that_is_none_is_refused(where: str) -> None:
+def test_a_position_that_is_none_is_refused(where):
     with pytest.raises(ValueError):  # noqa: PT011 (whatever it says)
         BatchSampler(np.arange(9), 3, stream(0, "n", "batches")).go_to(where)
 
 
-def test_poisson_samples_draw_each_image_on_its_own() -> None:
+def test_poisson_samples_draw_each_image_on_its_own():
     """The accountant counts on it: every image as often as wanted, whoever else is there."""
     drawn = PoissonSampler(np.arange(100, 120), 5, np.random.default_rng(0))
     batches = [drawn.next() for _ in range(4000)]
@@ -92,7 +90,7 @@ def test_poisson_samples_draw_each_image_on_its_own() -> None:
     assert np.var(sizes) == pytest.approx(20 * 0.25 * 0.75, rel=0.1)
 
 
-def test_poisson_samples_cannot_be_had_again() -> None:
+def test_poisson_samples_cannot_be_had_again():
     """Noise and batches that come twice, for other networks, give images away."""
     drawn = PoissonSampler(np.arange(50), 10, np.random.default_rng(0))
     where = drawn.position
@@ -101,7 +99,7 @@ def test_poisson_samples_cannot_be_had_again() -> None:
     assert not np.array_equal(first, drawn.next())
 
 
-def test_a_batch_of_patients_has_its_mean_size_however_many_images_they_have() -> None:
+def test_a_batch_of_patients_has_its_mean_size_however_many_images_they_have():
     patients = np.repeat(np.arange(40), np.arange(1, 41))
     drawing = PoissonSampler(np.arange(len(patients)), 8, np.random.default_rng(0), patients)
     batches = [patients[drawing.next()] for _ in range(500)]
@@ -113,7 +111,7 @@ def test_a_batch_of_patients_has_its_mean_size_however_many_images_they_have() -
     ("draws", "batch"),
     [([0.0, 0.5], [11]), ([0.2, 0.0], [13, 10]), ([0.49, 0.3], [14, 12]), ([0.5, 0.9], [])],
 )
-def test_a_drawn_patient_gives_any_one_of_their_images_wherever_these_lie(draws, batch) -> None:
+def test_a_drawn_patient_gives_any_one_of_their_images_wherever_these_lie(draws, batch):
     rng = SimpleNamespace(random=lambda _: np.array(draws))
     drawing = PoissonSampler(np.arange(10, 15), 1, rng, np.array([7, 3, 7, 3, 3]))
     assert drawing.next().tolist() == batch

@@ -4,7 +4,6 @@ import gzip
 import os
 import struct
 import sys
-from collections.abc import Callable
 from pathlib import Path
 
 import numpy as np
@@ -16,10 +15,8 @@ from p2pgan.data.datasets import DATASETS, Dataset, load
 from p2pgan.errors import DataError
 from p2pgan.pixels import to_float, to_uint8
 
-WriteMnist = Callable[..., Path]
 
-
-def test_digits_have_1600_training_and_197_test_images_of_all_classes(tmp_path: Path) -> None:
+def test_digits_have_1600_training_and_197_test_images_of_all_classes(tmp_path):
     digits = load("digits", tmp_path)
     assert digits.images.shape == (1600, 1, 8, 8)
     assert digits.test_images.shape == (197, 1, 8, 8)
@@ -33,7 +30,7 @@ def test_digits_have_1600_training_and_197_test_images_of_all_classes(tmp_path: 
     assert abs(share - 197 / 1797).max() < 1 / per_class.min()
 
 
-def test_digits_are_those_of_scikit_learn_each_in_one_part(tmp_path: Path) -> None:
+def test_digits_are_those_of_scikit_learn_each_in_one_part(tmp_path):
     """Reading the file directly saves half a second; it must not change what is read."""
     from sklearn.datasets import load_digits
 
@@ -49,12 +46,12 @@ def test_digits_are_those_of_scikit_learn_each_in_one_part(tmp_path: Path) -> No
     assert rows == wanted
 
 
-def test_digits_load_without_importing_scikit_learn(tmp_path: Path, monkeypatch) -> None:
+def test_digits_load_without_importing_scikit_learn(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "sklearn.datasets", None)
     assert load("digits", tmp_path).images.shape == (1600, 1, 8, 8)
 
 
-def test_digits_fall_back_to_scikit_learn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_digits_fall_back_to_scikit_learn(tmp_path, monkeypatch):
     """Another version of scikit-learn may keep its file elsewhere."""
     direct = load("digits", tmp_path)
     monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
@@ -64,7 +61,7 @@ def test_digits_fall_back_to_scikit_learn(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("packed", [True, False])
-def test_mnist_is_read_gzipped_or_not(write_mnist: WriteMnist, packed: bool) -> None:
+def test_mnist_is_read_gzipped_or_not(write_mnist, packed):
     mnist = load("mnist", write_mnist(30, 10, packed=packed))
     assert mnist.images.shape == (30, 1, 28, 28)
     assert mnist.labels.tolist() == [*range(10)] * 3
@@ -73,7 +70,7 @@ def test_mnist_is_read_gzipped_or_not(write_mnist: WriteMnist, packed: bool) -> 
     assert others.startswith("not as published: `train-images-idx3-ubyte`")
 
 
-def test_cifar_takes_the_batches_that_are_there(write_cifar: Callable[..., Path]) -> None:
+def test_cifar_takes_the_batches_that_are_there(write_cifar):
     cifar = load("cifar10", write_cifar("data_batch_3.bin", "data_batch_1.bin", "test_batch.bin"))
     assert cifar.image_shape == (3, 32, 32)
     assert cifar.images[:, 0, 0, 0].tolist() == [20] * 4 + [0] * 4, "publishers' order"
@@ -81,9 +78,7 @@ def test_cifar_takes_the_batches_that_are_there(write_cifar: Callable[..., Path]
 
 
 @pytest.mark.parametrize(("name", "folder"), [("mnist", "mnist"), ("cifar10", "cifar-10")])
-def test_a_missing_data_set_names_folder_and_command(
-    tmp_path: Path, name: str, folder: str
-) -> None:
+def test_a_missing_data_set_names_folder_and_command(tmp_path, name, folder):
     with pytest.raises(DataError) as caught:
         load(name, tmp_path)
     line = str(caught.value)
@@ -93,18 +88,18 @@ def test_a_missing_data_set_names_folder_and_command(
     assert "\n" not in line
 
 
-def test_cifar_without_test_images_is_incomplete(write_cifar: Callable[..., Path]) -> None:
+def test_cifar_without_test_images_is_incomplete(write_cifar):
     with pytest.raises(DataError, match=r"`test_batch\.bin\.gz`"):
         load("cifar10", write_cifar("data_batch_1.bin"))
 
 
-def test_an_unknown_name_gets_the_nearest_match(tmp_path: Path) -> None:
+def test_an_unknown_name_gets_the_nearest_match(tmp_path):
     with pytest.raises(DataError, match="did you mean `mnist`"):
         load("minst", tmp_path)
     assert DATASETS == ("digits", "mnist", "cifar10")
 
 
-def overwrite(data_dir: Path, stem: str, raw: bytes) -> Path:
+def overwrite(data_dir, stem, raw):
     path = data_dir / "mnist" / f"{stem}.gz"
     path.write_bytes(gzip.compress(raw))
     return path
@@ -145,9 +140,7 @@ def overwrite(data_dir: Path, stem: str, raw: bytes) -> Path:
         ),
     ],
 )
-def test_files_that_do_not_fit_are_named(
-    write_mnist: WriteMnist, stem: str, raw: bytes, expected: str
-) -> None:
+def test_files_that_do_not_fit_are_named(write_mnist, stem, raw, expected):
     data_dir = write_mnist()
     path = overwrite(data_dir, stem, raw)
     with pytest.raises(DataError) as caught:
@@ -158,7 +151,7 @@ def test_files_that_do_not_fit_are_named(
 
 
 @given(st.binary(min_size=1, max_size=64))
-def test_bytes_survive_the_way_through_floats(raw: bytes) -> None:
+def test_bytes_survive_the_way_through_floats(raw):
     pixels = np.frombuffer(raw, np.uint8)
     floats = to_float(pixels)
     assert floats.dtype == np.float32
@@ -166,14 +159,14 @@ def test_bytes_survive_the_way_through_floats(raw: bytes) -> None:
     assert (to_uint8(floats) == pixels).all()
 
 
-def test_the_range_is_minus_one_to_one_and_what_lies_outside_is_clipped() -> None:
+def test_the_range_is_minus_one_to_one_and_what_lies_outside_is_clipped():
     assert to_float(np.array([0, 255], np.uint8)).tolist() == [-1.0, 1.0]
     assert to_uint8(np.array([-3.0, 3.0], np.float32)).tolist() == [0, 255]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "train", "test"), [("mnist", 60_000, 10_000)])
-def test_the_real_mnist_loads(name: str, train: int, test: int) -> None:
+def test_the_real_mnist_loads(name, train, test):
     """Also where a re-encoding changed a few pixels of the training images."""
     data_dir = Path(os.environ.get("P2PGAN_DATA_DIR", "/nonexistent"))
     if not (data_dir / name).is_dir():
@@ -183,7 +176,7 @@ def test_the_real_mnist_loads(name: str, train: int, test: int) -> None:
     assert np.bincount(dataset.test_labels).tolist()[:3] == [980, 1135, 1032]
 
 
-def test_a_reduced_data_set_holds_some_images_with_their_labels_and_all_test_images() -> None:
+def test_a_reduced_data_set_holds_some_images_with_their_labels_and_all_test_images():
     whole = load("digits", Path("unused"))
     reduced = whole.reduced(300, np.random.default_rng(1))
     labels = {
@@ -196,13 +189,13 @@ def test_a_reduced_data_set_holds_some_images_with_their_labels_and_all_test_ima
     assert (other.images != reduced.images).any()
 
 
-def test_a_data_set_cannot_be_reduced_to_more_than_it_has() -> None:
+def test_a_data_set_cannot_be_reduced_to_more_than_it_has():
     whole = load("digits", Path("unused"))
     with pytest.raises(DataError, match=f"at most {len(whole.images)}"):
         whole.reduced(len(whole.images) + 1, np.random.default_rng(0))
 
 
-def test_a_reduced_data_set_keeps_the_patient_and_the_target_of_each_image() -> None:
+def test_a_reduced_data_set_keeps_the_patient_and_the_target_of_each_image():
     numbers = np.arange(20)
     whole = Dataset("own", *[numbers] * 4, 20, targets=numbers + 0.5, patients=numbers // 3)
     reduced = whole.reduced(7, np.random.default_rng(0))

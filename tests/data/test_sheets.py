@@ -27,12 +27,12 @@ def test_what_is_no_such_sheet_gives_none(size, count, columns):
     assert rearranged(SHEET[:size], count, columns, 4, 2) is None
 
 
-def pixels(png: bytes) -> np.ndarray:
+def pixels(png):
     return np.asarray(Image.open(io.BytesIO(png)))
 
 
 @pytest.mark.parametrize("channels", [1, 3])
-def test_every_image_stands_in_its_place_pixel_for_pixel(channels: int) -> None:
+def test_every_image_stands_in_its_place_pixel_for_pixel(channels):
     levels = np.arange(5 * channels * 2 * 3).reshape(5, channels, 2, 3).astype(np.float32)
     found = pixels(png_sheet(levels / 127.5 - 1, columns=2))
     assert found.shape[:2] == (6, 6)
@@ -43,7 +43,7 @@ def test_every_image_stands_in_its_place_pixel_for_pixel(channels: int) -> None:
     assert not found[4:, 3:].any()
 
 
-def test_a_diverged_generator_is_black_and_values_beyond_are_cut() -> None:
+def test_a_diverged_generator_is_black_and_values_beyond_are_cut():
     values = np.array([np.nan, -7, -1, 1, 7, np.inf], dtype=np.float32).reshape(1, 1, 1, 6)
     assert pixels(png_sheet(values, columns=1)).tolist() == [[0, 0, 0, 255, 255, 255]]
 

@@ -1,16 +1,15 @@
 """Parses command lines without running them."""
 
 from contextlib import ExitStack
-from typing import Any
 
 import typer
 
 from p2pgan.cli.app import app
 
-ROOT_COMMAND: Any = typer.main.get_command(app)
+ROOT_COMMAND = typer.main.get_command(app)
 
 
-def parse(words: tuple[str, ...]) -> None:
+def parse(words):
     """Parses a command line down to its last command, which is not run.
 
     Raises:
@@ -29,7 +28,7 @@ def parse(words: tuple[str, ...]) -> None:
             parent = context
 
 
-def leaf_commands(command: Any = ROOT_COMMAND, words: tuple[str, ...] = ()) -> dict[str, Any]:
+def leaf_commands(command=ROOT_COMMAND, words=()):
     """Returns every listed command that has no subcommands, by its words after `p2pgan`."""
     if not hasattr(command, "commands"):
         return {" ".join(words): command}

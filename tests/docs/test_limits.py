@@ -1,7 +1,5 @@
 """Every field of a message has a limit, as the manual says."""
 
-from collections.abc import Iterator
-
 import msgspec
 from msgspec import inspect
 
@@ -9,7 +7,7 @@ from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Message
 
 
-def unbounded(kind: inspect.Type, at: str) -> Iterator[str]:
+def unbounded(kind, at):
     """Paths of the unbounded fields of a type."""
     match kind:
         case inspect.StructType():

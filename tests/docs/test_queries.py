@@ -3,7 +3,6 @@
 import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any
 
 import duckdb
 import pytest
@@ -27,7 +26,7 @@ def demo(tmp_path, monkeypatch):
     run.run_toml.write_text("")
     seconds = iter(range(0, 100, 2))
     start = datetime(2031, 1, 1, tzinfo=UTC)
-    vector: dict[str, Any] = {"round": 1, "nets": ["G"], "exchange": "e"}
+    vector = {"round": 1, "nets": ["G"], "exchange": "e"}
     with RecordWriter(
         run.node_events("a"),
         "demo",

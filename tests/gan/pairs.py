@@ -4,7 +4,7 @@ import math
 from dataclasses import replace
 
 import torch
-from torch import Tensor, nn
+from torch import nn
 
 from p2pgan.gan import layers
 from p2pgan.gan.convolutions import THIN, Conv, Deconv
@@ -41,7 +41,7 @@ CONV = Model(
 class Applied(nn.Module):
     """A network of one node whose layers are our own; autograd does the rest."""
 
-    def __init__(self, network: Network) -> None:
+    def __init__(self, network):
         super().__init__()
         self.network = network
         for number, slot in enumerate(network.slots):
@@ -50,12 +50,12 @@ class Applied(nn.Module):
             else:
                 self.register_parameter(f"slot{number}", nn.Parameter(torch.empty(slot.shape)))
 
-    def forward(self, x: Tensor) -> Tensor:
+    def forward(self, x):
         slots = [getattr(self, f"slot{number}") for number in range(len(self.network.slots))]
         return self.network.apply([slot[None] for slot in slots], x[None], training=True)[0]
 
 
-def modules_of(pair: Model) -> tuple[nn.Module, nn.Module]:
+def modules_of(pair):
     """The same pair in torch's own modules, where they are written out, or by autograd."""
     if pair is DIGITS:
         return (
@@ -83,14 +83,14 @@ def modules_of(pair: Model) -> tuple[nn.Module, nn.Module]:
     )
 
 
-def states(module: nn.Module) -> list[tuple[Tensor, bool]]:
+def states(module):
     """Parameters, then running statistics, in our vector's order; whether each is transposed."""
     linear = {m.weight for m in module.modules() if isinstance(m, nn.Linear)}
     buffers = [b for name, b in module.named_buffers() if "num_batches" not in name]
     return [(p, p in linear) for p in module.parameters()] + [(b, False) for b in buffers]
 
 
-def fill(module: nn.Module, vector_P: Tensor) -> None:
+def fill(module, vector_P):
     """Copies a vector into torch's modules, whose linear weights are `(outputs, inputs)`."""
     sizes = [state.numel() for state, _ in states(module)]
     with torch.no_grad():
@@ -101,13 +101,13 @@ def fill(module: nn.Module, vector_P: Tensor) -> None:
             state.copy_(piece.view(shape).T if is_linear else piece.view(shape))
 
 
-def flatten(module: nn.Module) -> Tensor:
+def flatten(module):
     """The vector of torch's modules."""
     parts = [(s.T if is_linear else s).flatten() for s, is_linear in states(module)]
     return torch.cat([part.detach() for part in parts])
 
 
-def narrowed(pair: Model) -> Model:
+def narrowed(pair):
     """The same layers, kernels, strides and image sizes, with few hidden units and channels."""
     generator = _narrowed(pair.generator.layers, (pair.latent,))
     discriminator = _narrowed(pair.discriminator.layers, pair.image_shape)

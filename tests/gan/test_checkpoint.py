@@ -22,12 +22,12 @@ from p2pgan.gan.checkpoint import (
     to_tensor,
 )
 from p2pgan.gan.models import model
-from p2pgan.types import NETS, Net
+from p2pgan.types import NETS
 
 DIGITS = model("mlp-digits")
 
 
-def some_checkpoint(seed: int = 0) -> Checkpoint:
+def some_checkpoint(seed=0):
     rng = np.random.default_rng(seed)
     return Checkpoint(
         vectors={net: DIGITS.networks[net].initial_vector(rng, "he") for net in NETS},
@@ -189,14 +189,14 @@ ABOUT = {
 }
 
 
-def metadata_of(**changes: object) -> dict[str, str]:
+def metadata_of(**changes):
     return {METADATA_KEY: json.dumps(ABOUT | changes)}
 
 
 GOOD = metadata_of()
 
 
-def write(path: Path, sizes: dict[str, int], metadata: dict[str, str] | None) -> None:
+def write(path, sizes, metadata):
     path.parent.mkdir(parents=True, exist_ok=True)
     tensors = {name: torch.zeros(size) for name, size in sizes.items()}
     safetensors.torch.save_file(tensors, path, metadata)
@@ -240,7 +240,7 @@ def test_other_number_types_are_refused(path):
 
 def test_one_network_is_enough_and_what_goes_with_it_comes_back(path):
     """A coordinator of MD-GAN has no discriminator, and goes on from more than its generator."""
-    vectors: dict[Net, torch.Tensor] = {"G": some_checkpoint().vectors["G"]}
+    vectors = {"G": some_checkpoint().vectors["G"]}
     kept = {"moments": torch.arange(6.0).view(2, 3), "a.b": torch.zeros(0)}
     saved = dataclasses.replace(
         some_checkpoint(), vectors=vectors, kept=kept, state=b"\x00\xff any bytes"
@@ -298,7 +298,7 @@ def test_a_folder_is_no_checkpoint(tmp_path):
     assert caught.value.at == str(tmp_path)
 
 
-def own_model(name: str, *outline: str):
+def own_model(name, *outline):
     """Stands in for a user's model with these layers."""
     about = {"name": name, "outline": outline, "place": "nets.py", "step": "", "_settings": {}}
     return SimpleNamespace(**about, networks=DIGITS.networks, digest=lambda: name)

@@ -7,7 +7,6 @@ own size, so where the true one is 0, as at a bias before batch norm, it makes s
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from unittest.mock import Mock
 
@@ -15,30 +14,25 @@ import msgspec
 import numpy as np
 import pytest
 import torch
-from torch import Tensor, nn
+from torch import nn
 from torch.nn import functional
 
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.cohort import Cohort, Inputs, RowViews, adam_of
 from p2pgan.gan.hardware import Hardware
-from p2pgan.gan.latents import Latents, LatentSource, LatentStreams
+from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.losses import LOSSES
-from p2pgan.gan.model import Model
 from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.players import Adam, Sgd
-from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Batch
-from p2pgan.types import NETS, Net
+from p2pgan.types import NETS
 from tests.gan.pairs import CONV, DIGITS, fill, flatten, modules_of, narrowed
 
 TOLERANCE = 1e-8
 """Largest difference of any value, after a few steps of Adam at 1e-3, in float64."""
 
-Data = list[tuple[Tensor, Tensor]]
-"""Batches: images `(N, B, C, H, W)` and labels `(N, B)`."""
 
-
-def some_data(pair: Model, nodes: int, batches: int, batch: int = 5) -> Data:
+def some_data(pair, nodes, batches, batch=5):
     rng = np.random.default_rng(42)
     return [
         (
@@ -52,11 +46,11 @@ def some_data(pair: Model, nodes: int, batches: int, batch: int = 5) -> Data:
 class Replay:
     """Hands out recorded batches, to each node from where it stopped."""
 
-    def __init__(self, data: Data) -> None:
+    def __init__(self, data):
         self.data = data
-        self.taken: Counter[int] = Counter()
+        self.taken = Counter()
 
-    def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
+    def __call__(self, nodes, count):
         begins = [(self.taken[node], node) for node in nodes]
         self.taken.update(dict.fromkeys(nodes, count))
         for number in range(count):
@@ -65,19 +59,19 @@ class Replay:
             yield Batch(images, labels)
 
 
-def streams(nodes: Sequence[int]) -> list[LatentStreams]:
+def streams(nodes):
     return [
         LatentStreams(*(np.random.default_rng((9, node, purpose)) for purpose in range(3)))
         for node in nodes
     ]
 
 
-def draw(source: LatentSource, batch: int) -> Latents:
+def draw(source, batch):
     """The next latents of a source of one node."""
     return next(source.draws(range(1), 1, batch))
 
 
-def initial(pair: Model, nodes: Sequence[int]) -> dict[Net, Tensor]:
+def initial(pair, nodes):
     """Another start for every node, so that none can pass for another."""
     return {
         net: torch.stack(
@@ -91,15 +85,15 @@ def initial(pair: Model, nodes: Sequence[int]) -> dict[Net, Tensor]:
 
 
 def make_cohort(
-    pair: Model,
-    config: TrainConfig,
-    data: Data,
-    nodes: Sequence[int],
+    pair,
+    config,
+    data,
+    nodes,
     *,
-    precise: bool = False,
-    machine: Hardware = Hardware(),  # noqa: B008
-    replay: Callable[[Data], Replay] = Replay,
-) -> Cohort:
+    precise=False,
+    machine=Hardware(),  # noqa: B008
+    replay=Replay,
+):
     """A cohort of some of the nodes, each with its own start, streams and share of the data."""
     rows = list(nodes)
     dtype = torch.float64 if precise else torch.float32
@@ -130,13 +124,13 @@ class Textbook:
     d: nn.Module
     latents: LatentSource
 
-    def __post_init__(self) -> None:
+    def __post_init__(self):
         rates = (self.config.learning_rate_g or 1e-3, self.config.learning_rate_d or 1e-3)
         betas = (self.config.beta1, self.config.beta2)
         self.adam_g = torch.optim.Adam(self.g.parameters(), rates[0], betas, foreach=False)
         self.adam_d = torch.optim.Adam(self.d.parameters(), rates[1], betas, foreach=False)
 
-    def train(self, data: Data) -> tuple[float, float]:
+    def train(self, data):
         """Trains on the batches `(1, B, ...)`; mean losses of discriminator and generator."""
         steps = self.config.discriminator_steps
         d_losses, g_losses = [], []
@@ -152,7 +146,7 @@ class Textbook:
             return y
         return torch.stack([row[:1] + row[1 + c] for row, c in zip(y, labels, strict=True)])
 
-    def _step_d(self, images: Tensor, labels: Tensor) -> float:
+    def _step_d(self, images, labels):
         latents = draw(self.latents, len(images))
         fakes = self.g(latents.z_NBZ[0]).detach()
         real, fake = self._outputs(images, labels), self._outputs(fakes, latents.labels_NB[0])
@@ -172,7 +166,7 @@ class Textbook:
         self.adam_d.step()
         return float(loss.detach())
 
-    def _step_g(self, images: Tensor) -> float:
+    def _step_g(self, images):
         latents = draw(self.latents, len(images))
         fake = self._outputs(self.g(latents.z_NBZ[0]), latents.labels_NB[0])
         partner = self.d(images)[:, 0] if self.config.loss == "relativistic" else 0
@@ -192,7 +186,7 @@ class Textbook:
         self.adam_g.step()
         return float(loss.detach())
 
-    def _judge(self, real: Tensor, fake: Tensor) -> Tensor:
+    def _judge(self, real, fake):
         ones, zeros = torch.ones_like(real), torch.zeros_like(fake)
         match self.config.loss:
             case "hinge":
@@ -207,16 +201,14 @@ class Textbook:
             real, ones
         ) + functional.binary_cross_entropy_with_logits(fake, zeros)
 
-    def _penalty(self, images: Tensor, fakes: Tensor) -> Tensor:
+    def _penalty(self, images, fakes):
         share = self.latents.proportions(range(1), len(images))[0].view(-1, 1, 1, 1)
         points = (share * images + (1 - share) * fakes).requires_grad_()
         (slopes,) = torch.autograd.grad(self.d(points)[:, 0].sum(), points, create_graph=True)
         return (slopes.flatten(1).square().sum(1).sqrt() - 1).square().mean()
 
 
-def check_against_textbook(
-    pair: Model, config: TrainConfig, nodes: int = 3, iterations: int = 4
-) -> None:
+def check_against_textbook(pair, config, nodes=3, iterations=4):
     """Vectors (buffers included) and mean losses of every node equal those of the textbook."""
     data = some_data(pair, nodes, iterations * config.discriminator_steps)
     cohort = make_cohort(pair, config, data, range(nodes), precise=True)
@@ -320,7 +312,7 @@ def test_a_gpu_computes_what_a_cpu_does(pair):
         assert (on_gpu.vectors[net].cpu() - wanted[net]).norm() < 1e-3 * wanted[net].norm()
 
 
-def vectors_after(cohort: Cohort, *iterations: int) -> dict[Net, Tensor]:
+def vectors_after(cohort, *iterations):
     for count in iterations:
         cohort.train(count)
     return cohort.vectors
@@ -424,7 +416,7 @@ def test_the_result_does_not_depend_on_how_nodes_are_cut(pair, block_nodes):
     """The same vectors and losses as of all nodes in one block."""
     data = some_data(pair, 7, 6)
 
-    def trained(machine: Hardware) -> tuple[Cohort, list[Losses]]:
+    def trained(machine):
         cohort = make_cohort(pair, TrainConfig(), data, range(7), precise=True, machine=machine)
         return cohort, [cohort.train(2), cohort.train(4)]
 
@@ -485,7 +477,7 @@ def test_after_an_error_the_networks_are_still_there_and_finite():
     """Ctrl-C in the middle of a round: what is saved then is no half of a network."""
 
     class Failing(Replay):
-        def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
+        def __call__(self, nodes, count):
             yield from super().__call__(nodes, 2)
             raise KeyboardInterrupt
 

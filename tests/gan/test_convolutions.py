@@ -3,23 +3,18 @@
 The reference never sees two nodes at once, and its gradients are autograd's.
 """
 
-from collections.abc import Callable, Sequence
-
 import pytest
 import torch
 from hypothesis import assume, given
 from hypothesis import strategies as st
-from torch import Tensor
 from torch.nn import functional
 
 from p2pgan.gan import convolutions
 from p2pgan.gan.convolutions import THIN, Conv, Deconv
 
-Convolution = Conv | Deconv
-
 WIDE = THIN + 1
 
-CASES: dict[str, tuple[Convolution, tuple[int, int]]] = {
+CASES = {
     "conv": (Conv(WIDE, 7, 3), (5, 6)),
     "conv-stride": (Conv(WIDE, 7, 4, 2, 1), (8, 6)),
     "conv-rest": (Conv(WIDE, 7, 3, 2, 1), (8, 7)),
@@ -46,9 +41,7 @@ def route(request, monkeypatch):
     monkeypatch.setattr(convolutions, "_is_grouped", lambda device: request.param == "grouped")
 
 
-def random_case(
-    layer: Convolution, sides: tuple[int, int], nodes: int = 3, dtype: torch.dtype = torch.float64
-) -> tuple[list[Tensor], Tensor]:
+def random_case(layer, sides, nodes=3, dtype=torch.float64):
     """Tensors and inputs of a batch of 4."""
     rng = torch.Generator().manual_seed(0)
     shapes = [(nodes, *slot.shape) for slot in layer.slots()]
@@ -57,10 +50,10 @@ def random_case(
     return values[:-1], values[-1]
 
 
-def naive(layer: Convolution, tensors: Sequence[Tensor], x: Tensor) -> Tensor:
+def naive(layer, tensors, x):
     """Node after node, by torch's own."""
     settings = {"stride": layer.stride, "padding": layer.padding}
-    function: Callable[..., Tensor] = functional.conv2d
+    function = functional.conv2d
     if isinstance(layer, Deconv):
         function = functional.conv_transpose2d
         settings["output_padding"] = layer.output_padding
@@ -69,9 +62,7 @@ def naive(layer: Convolution, tensors: Sequence[Tensor], x: Tensor) -> Tensor:
     )
 
 
-def naive_gradients(
-    layer: Convolution, tensors: Sequence[Tensor], x: Tensor
-) -> tuple[Tensor, list[Tensor]]:
+def naive_gradients(layer, tensors, x):
     """A gradient of the outputs, and what autograd makes of it: for the inputs, then tensors."""
     leaves = [leaf.detach().requires_grad_() for leaf in (x, *tensors)]
     y = naive(layer, leaves[1:], leaves[0])
@@ -79,7 +70,7 @@ def naive_gradients(
     return gradient, list(torch.autograd.grad(y, leaves, gradient))
 
 
-def check_vjp(layer: Convolution, tensors: Sequence[Tensor], x: Tensor) -> None:
+def check_vjp(layer, tensors, x):
     """Outputs and gradients are the naive ones, up to rounding."""
     gradient, (expected_x, *expected) = naive_gradients(layer, tensors, x)
     with torch.no_grad():
@@ -111,7 +102,7 @@ def test_pullback_for_any_geometry(data):
     kernel, stride = draw(st.integers(1, 5)), draw(st.integers(1, 3))
     padding = draw(st.integers(0, 3))
     sides = draw(st.tuples(st.integers(1, 7), st.integers(1, 7)))
-    layer: Convolution = Conv(inputs, outputs, kernel, stride, padding)
+    layer = Conv(inputs, outputs, kernel, stride, padding)
     if draw(st.booleans()):
         more = draw(st.integers(0, stride - 1))
         layer = Deconv(inputs, outputs, kernel, stride, padding, more)
@@ -167,7 +158,7 @@ def test_apply_can_be_differentiated_twice(layer, sides):
     tensors, x = random_case(layer, sides, nodes=2)
     leaves = [leaf.requires_grad_() for leaf in (x[:, :2].contiguous(), *tensors)]
 
-    def function(x: Tensor, *tensors: Tensor) -> Tensor:
+    def function(x, *tensors):
         return layer.apply(tensors, x, training=True)
 
     assert torch.autograd.gradcheck(function, leaves, fast_mode=True)
@@ -182,7 +173,7 @@ def test_inputs_and_gradients_in_any_layout(name):
     layer, sides = CASES[name]
     tensors, x = random_case(layer, sides)
     gradient, (expected_x, *expected) = naive_gradients(layer, tensors, x)
-    layouts: list[Callable[[Tensor], Tensor]] = [
+    layouts = [
         lambda t: t.movedim(2, -1).contiguous().movedim(-1, 2),
         lambda t: t.transpose(0, 1).contiguous().transpose(0, 1),
         lambda t: torch.stack([t, t], -1)[..., 1],
@@ -196,7 +187,7 @@ def test_inputs_and_gradients_in_any_layout(name):
         assert all(part.is_contiguous() for part in got)
 
 
-def layout_rows(tensor: Tensor) -> Tensor:
+def layout_rows(tensor):
     """The same values as views into the rows of a larger matrix."""
     wide = torch.zeros(len(tensor), tensor[0].numel() + 3, dtype=tensor.dtype)
     wide[:, 2:-1] = tensor.flatten(1)

@@ -1,16 +1,13 @@
 """DP-SGD's gradient, against a loop over single images that autograd records."""
 
-from collections.abc import Sequence
 from functools import cached_property
 
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.gan.layers import Layer
 from p2pgan.gan.losses import loss
-from p2pgan.gan.model import Model
 from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.privacy import PrivacyTerms
@@ -30,7 +27,7 @@ UNCOUPLED = [
 class Step:
     """A discriminator step of two nodes; Adam without a first moment keeps the gradient."""
 
-    def __init__(self, pair: Model, name: str = "nonsaturating", *, conditional: bool = False):
+    def __init__(self, pair, name="nonsaturating", *, conditional=False):
         rng = np.random.default_rng(0)
         self.pair, self.game = pair, Game(loss(name), 10.0, 1, conditional)
         network = pair.discriminator
@@ -48,12 +45,12 @@ class Step:
         )
         self.present_NB = torch.tensor([[1.0, 1, 1], [1, 0, 0]]).double()
 
-    def terms(self, clip: float, noise: float = 0.0) -> PrivacyTerms:
+    def terms(self, clip, noise=0.0):
         streams = [np.random.default_rng(seed) for seed in range(NODES)]
         return PrivacyTerms(self.present_NB, streams, clip, noise, BATCH)
 
     @torch.inference_mode()
-    def gradient(self, terms: PrivacyTerms | None) -> Tensor:
+    def gradient(self, terms):
         """What Adam was given, `(N, P)`."""
         self.player.load()
         batch = Batch(self.real, self.real_labels, terms)
@@ -61,7 +58,7 @@ class Step:
         self.player.store()
         return torch.stack([self.player.remembered(node)[0][0] for node in range(NODES)])
 
-    def by_autograd(self, clip: float) -> Tensor:
+    def by_autograd(self, clip):
         """The same, image by image."""
         rows = []
         for alone_BP in self.alone:
@@ -71,7 +68,7 @@ class Step:
         return torch.stack(rows)
 
     @cached_property
-    def alone(self) -> list[Tensor]:
+    def alone(self):
         """Gradients of single images, `(B, P)` of each node."""
         found = []
         for node in range(NODES):
@@ -90,7 +87,7 @@ class Step:
             )
         return found
 
-    def _of(self, node: int, image: Tensor, label: Tensor, *, real: bool = True) -> Tensor:
+    def _of(self, node, image, label, *, real=True):
         theta_1P = self.theta_NP[node : node + 1].clone().requires_grad_()
         network = self.pair.discriminator
         logits_O = network.apply(network.views(theta_1P), image[None, None], training=True)[0, 0]
@@ -188,7 +185,7 @@ def test_any_layer_can_be_measured():
     assert checked >= 6
 
 
-def _inputs(layer: Layer, rng: np.random.Generator) -> tuple[Tensor, Sequence[Tensor]]:
+def _inputs(layer, rng):
     shapes = [(NODES, *slot.shape) for slot in layer.slots()]
     tensors = [torch.from_numpy(rng.normal(size=shape)) for shape in shapes]
     inputs = layer.inputs  # type: ignore[attr-defined]

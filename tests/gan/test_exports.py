@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 import torch
 from safetensors import safe_open
-from torch import Tensor, nn
+from torch import nn
 
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.exports import (
@@ -27,7 +27,7 @@ from p2pgan.gan.exports import (
 )
 from p2pgan.gan.latents import ask_for
 from p2pgan.gan.layers import Linear, MinibatchDiscrimination
-from p2pgan.gan.model import Model, Network
+from p2pgan.gan.model import Network
 from p2pgan.gan.models import MODELS, model
 
 from .modules import pairs as modules
@@ -54,12 +54,12 @@ assert len(images) == 16 and float(images.max()) <= 1
 """
 
 
-def generator(pair: Model) -> PlainGenerator:
+def generator(pair):
     vector_P = pair.generator.initial_vector(np.random.default_rng(0), "he")
     return plain_generator(pair, vector_P, conditional=bool(pair.classes))
 
 
-def write_program(pair: Model, ending: str, folder: Path) -> None:
+def write_program(pair, ending, folder):
     folder.mkdir()
     made = generator(pair)
     path = FILE.with_suffix(ending)
@@ -143,7 +143,7 @@ def test_a_users_module_that_calls_len_takes_any_batch(ending, tmp_path):
     torch.testing.assert_close(torch.as_tensor(made), generator.module(z))
 
 
-def vector(pair: Model, seed: int = 0) -> Tensor:
+def vector(pair, seed=0):
     """Weights near those of a start, and running statistics that are not: variances above 0."""
     rng = np.random.default_rng(seed)
     vector_P = pair.generator.initial_vector(rng, "he")
@@ -151,11 +151,11 @@ def vector(pair: Model, seed: int = 0) -> Tensor:
     return vector_P + torch.from_numpy(noise)
 
 
-def latents(count: int, size: int) -> Tensor:
+def latents(count, size):
     return torch.from_numpy(np.random.default_rng(1).normal(size=(count, size))).float()
 
 
-def own_images(pair: Model, vector_P: Tensor, z_BZ: Tensor) -> Tensor:
+def own_images(pair, vector_P, z_BZ):
     views = pair.generator.views(vector_P[None])
     return pair.generator.apply(views, z_BZ[None], training=False)[0]
 

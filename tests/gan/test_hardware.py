@@ -20,7 +20,7 @@ names = st.sampled_from(sorted(MODELS))
 counts = st.integers(1, 3000)
 
 
-def sizes(cut: tuple[range, ...]) -> list[int]:
+def sizes(cut):
     return [len(part) for part in cut]
 
 

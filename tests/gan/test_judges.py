@@ -1,14 +1,10 @@
 """Rules of judging together, against the gradient of the joint loss as autograd has it."""
 
-from collections.abc import Callable, Iterator
-from typing import Any
-
 import numpy as np
 import pytest
 import torch
 from hypothesis import given
 from hypothesis import strategies as st
-from torch import Tensor
 
 from p2pgan.config.training import JudgesConfig
 from p2pgan.gan.judges import Asking, AskingBlock, Opinion, Turns, rule_of, together
@@ -18,12 +14,12 @@ from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.training_step import Batch, Feed, Game
 from tests.gan.pairs import DIGITS
 
-RULES: tuple[Any, ...] = ("mean", "odds", "forgiver-first", "forgiving")
+RULES = ("mean", "odds", "forgiver-first", "forgiving")
 WEIGHTS_J = torch.tensor([1.0, 5.0, 2.0, 0.5], dtype=torch.float64)
 LAMBDA = 3.0
 
 
-def joint_D(rule: str, logits_JB: Tensor, weights_J: Tensor) -> Tensor:
+def joint_D(rule, logits_JB, weights_J):
     """What all say together, as the papers write it: with probabilities, and no logarithm."""
     real_JB, shares_J1 = torch.sigmoid(logits_JB), (weights_J / weights_J.sum())[:, None]
     if rule == "odds":
@@ -35,7 +31,7 @@ def joint_D(rule: str, logits_JB: Tensor, weights_J: Tensor) -> Tensor:
     return (powers_JB / powers_JB.sum(0) * real_JB).sum(0)
 
 
-def joint_loss(rule: str, name: str, logits_JB: Tensor, weights_J: Tensor) -> Tensor:
+def joint_loss(rule, name, logits_JB, weights_J):
     """The sum over the images of the generator's loss."""
     curve = loss(name).fooling
     if rule == "mean":
@@ -74,7 +70,7 @@ def test_the_gradient_in_the_images_is_that_of_the_joint_loss():
     torch.testing.assert_close(got, wanted)
 
 
-def everywhere(check: Callable[[Any, Tensor], None]) -> Callable[..., None]:
+def everywhere(check):
     """The check of every rule, on any logits that float32 discriminators may give."""
     logits = st.lists(st.floats(-200, 200, width=32), min_size=1, max_size=6)
     return given(st.sampled_from(RULES), logits.map(torch.tensor))(check)
@@ -119,7 +115,7 @@ JUDGES_TN = torch.tensor([[0, 1, 2], [1, 2, 0]])
 WEIGHTS_TN = torch.tensor([[1.0, 2.0, 3.0], [0.5, 4.0, 0.0]], dtype=torch.float64)
 
 
-def rows(seed: int, net: str) -> Tensor:
+def rows(seed, net):
     """Networks of all nodes, and room for Adam's moments."""
     network = DIGITS.networks[net]  # type: ignore[index]
     rng = np.random.default_rng(seed)
@@ -127,9 +123,9 @@ def rows(seed: int, net: str) -> Tensor:
     return torch.cat([vectors_NP, torch.zeros(N, 2 * network.size, dtype=torch.float64)], 1)
 
 
-def feed(z_NBZ: Tensor, real: Tensor) -> Feed:
+def feed(z_NBZ, real):
     labels_NB = torch.zeros(N, B, dtype=torch.int64)
-    looks: Iterator[Tensor] = iter(())
+    looks = iter(())
     return Feed(iter([Batch(real, labels_NB)]), iter([Latents(z_NBZ, labels_NB)]), looks)
 
 

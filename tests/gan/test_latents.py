@@ -1,7 +1,5 @@
 """Latents follow from each node's stream, however nodes and draws are grouped."""
 
-from collections.abc import Sequence
-
 import numpy as np
 import pytest
 import torch
@@ -9,17 +7,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.gan import latents as module
-from p2pgan.gan.latents import Latents, LatentSource, LatentStreams
+from p2pgan.gan.latents import LatentSource, LatentStreams
 
 
-def streams(seeds: Sequence[int]) -> list[LatentStreams]:
+def streams(seeds):
     return [
         LatentStreams(*(np.random.default_rng((seed, purpose)) for purpose in range(3)))
         for seed in seeds
     ]
 
 
-def draw(source: LatentSource, batch: int, nodes: int = 1) -> Latents:
+def draw(source, batch, nodes=1):
     """One draw of the first nodes."""
     return next(source.draws(range(nodes), 1, batch))
 

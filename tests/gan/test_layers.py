@@ -4,19 +4,16 @@ The reference of a node never sees another node's tensors, so agreement also sho
 mix; a test of its own makes sure of it to the bit.
 """
 
-from collections.abc import Callable, Sequence
-
 import numpy as np
 import pytest
 import torch
-from torch import Tensor, nn
+from torch import nn
 from torch.nn import functional
 
 from p2pgan.gan.convolutions import Conv
 from p2pgan.gan.layers import (
     BATCH_NORM_MOMENTUM,
     BatchNorm,
-    Layer,
     Linear,
     MinibatchDiscrimination,
     Reshape,
@@ -29,11 +26,8 @@ from p2pgan.gan.model import Network
 
 NODES, BATCH = 3, 4
 
-Reference = Callable[[Sequence[Tensor], Tensor], Tensor]
-"""One node's tensors and inputs `(B, ...)` to its outputs `(B, ...)`."""
 
-
-def naive_discrimination(tensors: Sequence[Tensor], x: Tensor) -> Tensor:
+def naive_discrimination(tensors, x):
     """Salimans et al. 2016, section 3.2, sample by sample, for 3 kernels of 2 dimensions."""
     m = (x @ tensors[0]).view(len(x), 3, 2)
     rows = []
@@ -43,12 +37,11 @@ def naive_discrimination(tensors: Sequence[Tensor], x: Tensor) -> Tensor:
     return torch.stack(rows)
 
 
-def batch_norm_of(tensors: Sequence[Tensor], x: Tensor) -> Tensor:
-    y: Tensor = functional.batch_norm(x, None, None, tensors[0], tensors[1], training=True)
-    return y
+def batch_norm_of(tensors, x):
+    return functional.batch_norm(x, None, None, tensors[0], tensors[1], training=True)
 
 
-CASES: dict[str, tuple[Layer, tuple[int, ...], Reference]] = {
+CASES = {
     "linear": (
         Linear(5, 7),
         (5,),
@@ -69,9 +62,7 @@ CASES: dict[str, tuple[Layer, tuple[int, ...], Reference]] = {
 }
 
 
-def random_case(
-    layer: Layer, sample: tuple[int, ...], dtype: torch.dtype = torch.float64
-) -> tuple[list[Tensor], Tensor]:
+def random_case(layer, sample, dtype=torch.float64):
     """Tensors and inputs of `NODES` nodes; running variances are positive, as they must be."""
     rng = torch.Generator().manual_seed(0)
     tensors = [
@@ -85,7 +76,7 @@ def random_case(
     return tensors, x
 
 
-def per_node(reference: Reference, tensors: Sequence[Tensor], x: Tensor) -> Tensor:
+def per_node(reference, tensors, x):
     return torch.stack([reference([t[i] for t in tensors], x[i]) for i in range(len(x))])
 
 
@@ -114,9 +105,7 @@ def test_gradients_are_those_of_each_node(name):
     torch.testing.assert_close(got, expected)
 
 
-def own_vjp(
-    layer: Layer, tensors: list[Tensor], x: Tensor, slopes: Tensor
-) -> tuple[Tensor, Tensor | None, Sequence[Tensor]]:
+def own_vjp(layer, tensors, x, slopes):
     """Output, gradient of the inputs and gradients of the tensors, as training takes them."""
     with torch.no_grad():
         y, pullback = layer.vjp(tensors, x)
@@ -202,7 +191,7 @@ def test_tensors_may_be_strided_views_of_a_larger_matrix(name):
     torch.testing.assert_close(layer.apply(views, x, training=True), wanted)
 
 
-def _modules(tensors: Sequence[Tensor]) -> list[nn.BatchNorm2d]:
+def _modules(tensors):
     """torch's own batch norm, one per node, with that node's tensors."""
     modules = []
     for scale, bias, mean, var in zip(*tensors, strict=True):

@@ -2,35 +2,31 @@
 
 import itertools
 import math
-from collections.abc import Callable
 
 import pytest
 import torch
 from hypothesis import given
 from hypothesis import strategies as st
-from torch import Tensor
 
 from p2pgan.errors import ConfigError
-from p2pgan.gan.losses import LOSSES, Curve, gradient_penalty, loss, relative
-
-Formula = Callable[[list[float], list[float]], float]
+from p2pgan.gan.losses import LOSSES, gradient_penalty, loss, relative
 
 
-def sigmoid(logit: float) -> float:
+def sigmoid(logit):
     return 1 / (1 + math.exp(-logit))
 
 
-def mean(values: list[float]) -> float:
+def mean(values):
     return sum(values) / len(values)
 
 
-def negative_log_likelihood(real: list[float], fake: list[float]) -> float:
+def negative_log_likelihood(real, fake):
     return -mean([math.log(sigmoid(a)) for a in real]) - mean(
         [math.log(1 - sigmoid(a)) for a in fake]
     )
 
 
-DISCRIMINATOR: dict[str, Formula] = {
+DISCRIMINATOR = {
     "minimax": negative_log_likelihood,
     "nonsaturating": negative_log_likelihood,
     "hinge": lambda real, fake: (
@@ -42,7 +38,7 @@ DISCRIMINATOR: dict[str, Formula] = {
     "wgan-gp": lambda real, fake: mean(fake) - mean(real),
 }
 
-GENERATOR: dict[str, Callable[[list[float]], float]] = {
+GENERATOR = {
     "minimax": lambda fake: mean([math.log(1 - sigmoid(a)) for a in fake]),
     "nonsaturating": lambda fake: -mean([math.log(sigmoid(a)) for a in fake]),
     "hinge": lambda fake: -mean(fake),
@@ -51,12 +47,12 @@ GENERATOR: dict[str, Callable[[list[float]], float]] = {
 }
 
 
-def discriminator_loss(name: str, real_NB: Tensor, fake_NB: Tensor) -> Tensor:
+def discriminator_loss(name, real_NB, fake_NB):
     """`(N,)`: what training minimises, without class term and penalty."""
     return loss(name).real.value(real_NB).mean(1) + loss(name).fake.value(fake_NB).mean(1)
 
 
-def generator_loss(name: str, fake_NB: Tensor) -> Tensor:
+def generator_loss(name, fake_NB):
     return loss(name).fooling.value(fake_NB).mean(1)
 
 
@@ -104,7 +100,7 @@ def test_slopes_are_the_derivatives(logits):
     """They are written out for speed; autograd over the value is the reference."""
     a_B = torch.tensor(logits, dtype=torch.float64, requires_grad=True)
     for name, part in itertools.product(LOSSES, ["real", "fake", "fooling"]):
-        curve: Curve = getattr(loss(name), part)
+        curve = getattr(loss(name), part)
         (wanted,) = torch.autograd.grad(curve.value(a_B).sum(), a_B)
         kink = {"real": 1.0, "fake": -1.0}.get(part) if name == "hinge" else None
         smooth = a_B.detach() != kink
@@ -149,18 +145,18 @@ def test_the_generator_learns_from_a_winning_discriminator_only_when_not_saturat
     assert slopes["nonsaturating"] == pytest.approx(-1)
 
 
-def random_penalty_case() -> tuple[Tensor, Tensor, Tensor, Tensor]:
+def random_penalty_case():
     """Weights of two nodes, real and generated images, and proportions."""
     rng = torch.Generator().manual_seed(0)
 
-    def draw(*shape: int) -> Tensor:
+    def draw(*shape):
         return torch.randn(*shape, generator=rng, dtype=torch.float64)
 
     share_NB = torch.rand(2, 3, generator=rng, dtype=torch.float64)
     return draw(2, 8, 5), draw(2, 3, 2, 2, 2), draw(2, 3, 2, 2, 2), share_NB
 
 
-def critic_of(weight: Tensor, images: Tensor) -> Tensor:
+def critic_of(weight, images):
     """A critic with curvature, of one node or of several; images `(..., C, H, W)` to logits."""
     return (images.flatten(-3) @ weight).tanh().sum(-1)
 
@@ -185,7 +181,7 @@ def test_gradient_penalty_is_the_loop_over_nodes_and_images():
 def test_gradient_penaltys_own_gradient_is_that_of_finite_differences():
     weight, real, fake, share_NB = random_penalty_case()
 
-    def penalty(weight: Tensor) -> Tensor:
+    def penalty(weight):
         return gradient_penalty(lambda x: critic_of(weight, x), real, fake, share_NB).sum()
 
     assert torch.autograd.gradcheck(penalty, weight.requires_grad_())

@@ -4,20 +4,17 @@ Whole trainings are tested against a textbook loop in `tests/sim/test_split_text
 """
 
 import math
-from collections.abc import Sequence
 
 import numpy as np
 import pytest
 import torch
 from hypothesis import given
 from hypothesis import strategies as st
-from torch import Tensor
 from torch.nn import functional
 
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.losses import LOSSES, loss
 from p2pgan.gan.md_gan import Fakes, Source, combined, criticise, dense, kept_values, sparse
-from p2pgan.gan.model import Model, Network
 from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.training_step import Batch, Critics, Game
@@ -27,20 +24,20 @@ BOUND = {torch.float32: 1e-5, torch.float64: 1e-12}
 """Largest relative error of a gradient (issue: figures to reach)."""
 
 
-def streams(seed: int = 9) -> list[LatentStreams]:
+def streams(seed=9):
     return [LatentStreams(*(np.random.default_rng((seed, purpose)) for purpose in range(3)))]
 
 
-def latents_of(pair: Model, *, conditional: bool, dtype: torch.dtype) -> LatentSource:
+def latents_of(pair, *, conditional, dtype):
     classes = pair.classes * conditional
     return LatentSource(streams(), pair.latent, classes=classes, dtype=dtype)
 
 
-def vector(network: Network, seed: int, dtype: torch.dtype) -> Tensor:
+def vector(network, seed, dtype):
     return network.initial_vector(np.random.default_rng((5, seed)), "he").to(dtype)
 
 
-def with_moments(vectors_NP: Tensor) -> Tensor:
+def with_moments(vectors_NP):
     return torch.cat(
         [vectors_NP, vectors_NP.new_zeros(len(vectors_NP), 2 * vectors_NP.shape[1])], 1
     )
@@ -50,15 +47,8 @@ class System:
     """A generator, n discriminators and the batches between them."""
 
     def __init__(
-        self,
-        pair: Model,
-        seeds: Sequence[int],
-        *,
-        game: str = "nonsaturating",
-        conditional: bool = False,
-        dtype: torch.dtype = torch.float64,
-        batch: int = 5,
-    ) -> None:
+        self, pair, seeds, *, game="nonsaturating", conditional=False, dtype=torch.float64, batch=5
+    ):
         """Discriminators with these seeds, equal ones equal; Adam without a first moment."""
         self.pair, self.game, self.conditional = pair, game, conditional
         self.lambda_P = vector(pair.generator, 100, dtype)
@@ -73,7 +63,7 @@ class System:
         judge.load()
         self.critics = Critics(Game(loss(game), 10.0, 1, conditional), judge)
 
-    def gradient(self, k: int, judged: Sequence[int]) -> Tensor:
+    def gradient(self, k, judged):
         """The generator's gradient `(P,)`, where discriminator j judges batch `judged[j]`.
 
         Without a decay, Adam's first moment is the gradient itself.
@@ -87,7 +77,7 @@ class System:
         size = self.pair.generator.size
         return self.row_13P[0, size : 2 * size].clone()
 
-    def by_autograd(self, theta_NP: Tensor, judged: Sequence[int]) -> Tensor:
+    def by_autograd(self, theta_NP, judged):
         """The same of `1/n Σ_j B̃_j(G(Z))`, recorded as a whole.
 
         In the same precision: where rounding takes a value of a few images across the kink of a
@@ -114,7 +104,7 @@ class System:
         (gradient,) = torch.autograd.grad(total / len(theta_NP), lambda_1P)
         return gradient[0]
 
-    def _fooling(self, logit_B: Tensor) -> Tensor:
+    def _fooling(self, logit_B):
         match self.game:
             case "minimax":
                 return torch.log(1 - torch.sigmoid(logit_B)).mean()
@@ -125,7 +115,7 @@ class System:
         return -logit_B.mean()
 
 
-def relative_error(got: Tensor, wanted: Tensor) -> float:
+def relative_error(got, wanted):
     return float((got.double() - wanted.double()).norm() / wanted.double().norm())
 
 
@@ -139,7 +129,7 @@ SETUPS = {
 PAIRS = {"mlp": (DIGITS, False), "batch norm": (CONV, False), "conditional": (CONV, True)}
 
 
-def check_gradient(system: System, k: int, dtype: torch.dtype) -> None:
+def check_gradient(system, k, dtype):
     judged = [(slot + 1) % k for slot in range(len(system.theta_NP))]
     got = system.gradient(k, judged)
     wanted = system.by_autograd(system.theta_NP, judged)
@@ -232,7 +222,7 @@ def test_all_steps_of_a_discriminator_see_the_same_two_batches(game):
     )
     looks = torch.from_numpy(rng.random((4, 2, 5)))
 
-    def critics(steps: int) -> Critics:
+    def critics(steps):
         system = System(DIGITS, [1, 2], game=game)
         game_ = Game(loss(game), 10.0, steps, conditional=False)
         return Critics(game_, system.critics.player)

@@ -9,7 +9,6 @@ import torch
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
-from p2pgan.gan.model import Model
 from p2pgan.gan.models import MODELS, USUAL_MODEL, model
 from p2pgan.types import NETS
 from p2pgan.user_code import own_name
@@ -58,7 +57,7 @@ def initial(network):
     return network.initial_vector(np.random.default_rng(0), "he")
 
 
-def pair_outputs(pair: Model, training: bool) -> tuple[torch.Tensor, torch.Tensor]:
+def pair_outputs(pair, training):
     """Images and logits of two nodes for three latents each."""
     rng = np.random.default_rng(0)
     views = {

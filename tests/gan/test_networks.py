@@ -12,7 +12,7 @@ from torch import nn
 
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import BatchNorm, Linear, MinibatchDiscrimination, Reshape, relu, tanh
-from p2pgan.gan.model import Init, Network
+from p2pgan.gan.model import Network
 from p2pgan.gan.models import model
 
 # Buffers in the middle: the layout has to bring them to the end.
@@ -24,7 +24,7 @@ NETWORK = Network(
 )
 
 
-def rng(seed: int = 0) -> np.random.Generator:
+def rng(seed=0):
     return np.random.default_rng(seed)
 
 
@@ -76,7 +76,7 @@ def test_a_vector_of_another_size_is_our_own_mistake():
         NETWORK.views(torch.zeros(2, NETWORK.size + 1))
 
 
-def reference_module(views: list[torch.Tensor]) -> nn.Sequential:
+def reference_module(views):
     """`NETWORK` of one node as torch's own modules, filled from its views `(1, ...)`."""
     module = nn.Sequential(
         *(nn.Linear(3, 8), nn.BatchNorm1d(8), nn.ReLU(), nn.Unflatten(1, (2, 2, 2))),
@@ -145,7 +145,7 @@ WIDE = Network(
 )
 
 
-def slots_of(init: Init) -> list[tuple[int, int, str, np.ndarray]]:
+def slots_of(init):
     vector = WIDE.initial_vector(rng(), init)
     views = WIDE.views(vector.unsqueeze(0))
     return [

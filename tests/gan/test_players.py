@@ -5,7 +5,6 @@ import weakref
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.gan.convolutions import Conv
 from p2pgan.gan.layers import Activation, BatchNorm, Linear, Reshape, leaky_relu
@@ -21,18 +20,18 @@ NETWORK = Network(
 NODES = 4
 
 
-def vectors(nodes: int = NODES) -> Tensor:
+def vectors(nodes=NODES):
     rows = [NETWORK.initial_vector(np.random.default_rng(node), "he") for node in range(nodes)]
     return torch.stack(rows).double()
 
 
-def player_of(vector_NP: Tensor) -> Player:
+def player_of(vector_NP):
     player = Player(NETWORK, vector_NP, Adam(1e-2, 0.5, 0.999))
     player.load()
     return player
 
 
-def inputs(nodes: int) -> Tensor:
+def inputs(nodes):
     rng = torch.Generator().manual_seed(0)
     return torch.randn(nodes, 5, 16, generator=rng, dtype=torch.float64)
 
@@ -121,7 +120,7 @@ def test_descent_is_one_step_of_torchs_adam_on_the_sum_of_the_passes():
 def test_moments_and_steps_go_on_from_round_to_round():
     """Two rounds of one step are one round of two, whatever happens to the networks between."""
 
-    def trained(*rounds: int) -> Tensor:
+    def trained(*rounds):
         whole = vectors()
         player = Player(NETWORK, whole, Adam(1e-2, 0.5, 0.999))
         for steps in rounds:
@@ -156,12 +155,12 @@ def test_steps_that_are_set_are_those_that_training_goes_on_from():
     assert not torch.equal(ends[1], rows)
 
 
-def with_moments(vector_NP: Tensor) -> Tensor:
+def with_moments(vector_NP):
     """Rows that have Adam's moments, still 0, behind the vectors."""
     return torch.cat([vector_NP, vector_NP.new_zeros(len(vector_NP), 2 * NETWORK.size)], 1)
 
 
-def play(player: Player, steps: int) -> None:
+def play(player, steps):
     """A round."""
     player.load()
     for _ in range(steps):
@@ -269,10 +268,10 @@ def test_pull_reaches_the_inputs_and_changes_no_weight():
 
 def test_what_no_gradient_needs_is_not_kept_unless_it_is_asked_for():
     """Memory that was just used is the fastest there is."""
-    before: list[weakref.ref[Tensor]] = []
-    kept: list[bool] = []
+    before = []
+    kept = []
 
-    def function(x: Tensor) -> Tensor:
+    def function(x):
         kept.extend(seen() is not None for seen in before)
         before.append(weakref.ref(x))
         return x + 1
@@ -283,7 +282,7 @@ def test_what_no_gradient_needs_is_not_kept_unless_it_is_asked_for():
     x = torch.ones(1, 5, 16)
     player(x)
     before.clear()
-    inputs: list[Tensor] = []
+    inputs = []
     player(x, inputs)
     assert kept == [False, True]
     assert [seen.shape[-1] for seen in inputs] == [16, 3, 3]

@@ -20,7 +20,7 @@ def gpu_in_use(monkeypatch, request):
         monkeypatch.setattr(torch.cuda, "is_initialized", lambda: True)
 
 
-def switches() -> list[bool]:
+def switches():
     return [torch.backends.cuda.matmul.allow_tf32, torch.backends.cudnn.allow_tf32]
 
 

@@ -16,7 +16,7 @@ from p2pgan.gan import privacy
 from p2pgan.gan.privacy import PrivacyTerms, Spending, check_library, epsilon, noise_for
 
 
-def by_hand(history: list[tuple[float, float, int]], delta: float) -> float:
+def by_hand(history, delta):
     accountant = RDPAccountant()
     accountant.history = history
     return float(accountant.get_epsilon(delta, alphas=[*(1 + x / 10 for x in range(1, 100))]))
@@ -77,7 +77,7 @@ def test_releases_of_all_images_compose_into_one_exact_gaussian_mechanism():
     spent = [Spending(noise=2.0, rate=1, steps=3), Spending(noise=4.0, rate=1, steps=24)]
     mu = math.sqrt(3 / 4 + 24 / 16)
 
-    def excess(eps: float) -> float:
+    def excess(eps):
         tails = stats.norm.cdf([mu / 2 - eps / mu, -mu / 2 - eps / mu])
         return tails[0] - math.exp(eps) * tails[1] - 1e-5
 

@@ -14,7 +14,7 @@ def test_the_gradient_is_that_of_the_mean_square_difference(pair):
     then_1P, now_1P = (network.initial_vector(rng, "he").double()[None] for _ in range(2))
     z_KBZ = torch.from_numpy(rng.normal(size=(2, 5, pair.latent)))
 
-    def images(vector_1P: torch.Tensor) -> torch.Tensor:
+    def images(vector_1P):
         views = network.views(vector_1P.clone())
         return torch.cat([network.apply(views, z_1BZ, training=True) for z_1BZ in z_KBZ[:, None]])
 

@@ -3,7 +3,6 @@
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.gan import latents as sampling
 from p2pgan.gan.latents import LatentSource, LatentStreams
@@ -12,7 +11,7 @@ from p2pgan.gan.model import Model, Network
 from p2pgan.gan.models import model
 
 
-def rng(seed: int = 0) -> np.random.Generator:
+def rng(seed=0):
     return np.random.default_rng(seed)
 
 
@@ -33,7 +32,7 @@ def normed():
     )
 
 
-def draw(rng: np.random.Generator, latent: int, batch: int, classes: int = 0) -> Tensor:
+def draw(rng, latent, batch, classes=0):
     """Latents of one node whose draws all come from one stream."""
     source = LatentSource([LatentStreams(rng, rng, rng)], latent, classes=classes)
     return next(source.draws(range(1), 1, batch)).z_NBZ

@@ -1,15 +1,12 @@
 """Late gradients: divided by their delay, or per parameter as AdaComp counts."""
 
-from collections.abc import Callable
-
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.gan.layers import Linear, leaky_relu
 from p2pgan.gan.model import Network
-from p2pgan.gan.players import Adam, Player, Staleness, StalenessRule, UpdateCounts
+from p2pgan.gan.players import Adam, Player, Staleness
 
 RATE = 0.1
 SIZES = [(1, 7, 3), (1, 5)]
@@ -19,19 +16,19 @@ SIZES = [(1, 7, 3), (1, 5)]
 class Server:
     """Plain descent of some tensors under a rule, and the same in numpy, counted naively."""
 
-    def __init__(self, rule: StalenessRule) -> None:
+    def __init__(self, rule):
         self.rule = rule
         self.tensors = [torch.zeros(size, dtype=torch.float64) for size in SIZES]
         self.staleness = Staleness(rule, self.tensors)
         self.values = [np.zeros(size) for size in SIZES]
-        self.updates: list[list[np.ndarray]] = []
+        self.updates = []
         """For every update so far and each tensor, which values it changed."""
 
-    def read(self) -> tuple[UpdateCounts, int]:
+    def read(self):
         """The staleness's reading, and the update that the naive count goes from."""
         return self.staleness.reading(), len(self.updates)
 
-    def apply(self, gradients: list[np.ndarray], since: tuple[UpdateCounts, int]) -> None:
+    def apply(self, gradients, since):
         self.staleness.begin(since[0])
         for place in reversed(range(len(SIZES))):  # layer by layer, the last one first
             gradient = torch.from_numpy(gradients[place])
@@ -42,13 +39,13 @@ class Server:
             self.values[place] -= RATE * own / self._divisor(place, since[1])
         self.updates.append([gradient != 0 for gradient in gradients])
 
-    def _take(self, place: int, gradient: Tensor) -> Callable[[], None]:
-        def take() -> None:
+    def _take(self, place, gradient):
+        def take():
             self.tensors[place].sub_(RATE * gradient)
 
         return take
 
-    def _divisor(self, place: int, since: int) -> np.ndarray | int:
+    def _divisor(self, place, since):
         """`max(1, σ)`: σ_j = Σ_{u=k}^{t-1} 1[Δ_j(u) ≠ 0], or t - k (thesis, section 3.2)."""
         match self.rule:
             case "none":
@@ -61,7 +58,7 @@ class Server:
         return np.maximum(1, counts)
 
 
-def sparse_gradients(rng: np.random.Generator) -> list[np.ndarray]:
+def sparse_gradients(rng):
     return [rng.normal(size=size) * (rng.random(size) < 0.3) for size in SIZES]
 
 
@@ -122,7 +119,7 @@ def test_only_the_rule_per_parameter_keeps_counts():
 NETWORK = Network((Linear(4, 6), leaky_relu(), Linear(6, 3)))
 
 
-def trained(rule: StalenessRule | None, late: int = 0) -> Tensor:
+def trained(rule, late=0):
     """A network after eight steps of Adam, whose gradients are so many updates late."""
     vector_1P = NETWORK.initial_vector(np.random.default_rng(0), "he")[None].clone()
     player = Player(NETWORK, vector_1P, Adam(1e-2, 0.5, 0.999))

@@ -1,11 +1,8 @@
 """Generated images in the place of real ones: which, how many, whose, and on their way."""
 
-from collections.abc import Iterator, Sequence
-
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.gan.latents import images
 from p2pgan.gan.stores import ORIGINS_MAX, Store, Stores, StoreSettings, origin_of, packet_bytes
@@ -16,7 +13,7 @@ from tests.gan.pairs import CONV, DIGITS
 BATCH = 40
 
 
-def stores(rule: StoreSettings, nodes: int = 2, classes: Sequence[int] = (1, 2)) -> Stores:
+def stores(rule, nodes=2, classes=(1, 2)):
     """Those of nodes `0`, `1` and so on, whose shards have these classes."""
     own = [
         Store(origin_of(str(node)), np.array(classes), np.random.default_rng(node))
@@ -25,24 +22,24 @@ def stores(rule: StoreSettings, nodes: int = 2, classes: Sequence[int] = (1, 2))
     return Stores(CONV, rule, own, is_conditional=True)
 
 
-def generator(seed: int) -> Tensor:
+def generator(seed):
     return CONV.generator.initial_vector(np.random.default_rng(seed), "he")
 
 
-def grey(count: int, nodes: int = 2) -> Iterator[Batch]:
+def grey(count, nodes=2):
     """Real batches that no generator makes: all pixels 5, all labels 7."""
     for _ in range(count):
         shape = (nodes, BATCH, *CONV.image_shape)
         yield Batch(torch.full(shape, 5.0), torch.full((nodes, BATCH), 7))
 
 
-def packed(node: str, value: int, images: int = 4, label: int = 1) -> bytes:
+def packed(node, value, images=4, label=1):
     """What a node would send, all pixels the same."""
     labels = bytes([label]) * images + bytes(-images % 4)
     return origin_of(node) + labels + bytes([value]) * (images * 16)
 
 
-def shown(found: Stores, count: int, node: int = 0) -> Tensor:
+def shown(found, count, node=0):
     """The first pixel of every image that a node's discriminator is shown."""
     mixed = list(found.mixed(grey(count), [0, 1], (count, BATCH)))
     return torch.stack([batch.images[node, :, 0, 0, 0] for batch in mixed])

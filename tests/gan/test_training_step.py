@@ -3,18 +3,13 @@
 Whole steps are tested against textbook trainings in `test_cohort.py`.
 """
 
-from collections.abc import Iterator
-from typing import Any
-
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 from torch.utils._python_dispatch import TorchDispatchMode
 
 from p2pgan.gan.latents import Latents
-from p2pgan.gan.losses import LOSSES, Curve, loss
-from p2pgan.gan.model import Model
+from p2pgan.gan.losses import LOSSES, loss
 from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.training_step import Batch, Block, Feed, Game, Logits
@@ -22,7 +17,7 @@ from p2pgan.gan.training_step import Batch, Block, Feed, Game, Logits
 NODES, BATCH = 2, 4
 
 
-def some(outputs: int) -> Logits:
+def some(outputs):
     rng = np.random.default_rng(0)
     logits = torch.from_numpy(rng.normal(size=(NODES, BATCH, outputs)))
     return Logits(logits, torch.from_numpy(rng.integers(max(outputs - 1, 1), size=(NODES, BATCH))))
@@ -33,7 +28,7 @@ def some(outputs: int) -> Logits:
 @pytest.mark.parametrize(("outputs", "conditional"), [(1, False), (4, False), (4, True)])
 def test_gradients_are_those_of_the_value(name, part, outputs, conditional):
     """In every logit, the class outputs among them: 0 there unless training is conditional."""
-    curve: Curve = getattr(loss(name), part)
+    curve = getattr(loss(name), part)
     seen = some(outputs)
     leaf = Logits(seen.logits.clone().requires_grad_(), seen.labels_NB)
     value_N = leaf.value(curve, conditional=conditional)
@@ -55,7 +50,7 @@ def test_values_of_many_steps_are_those_of_each():
     torch.testing.assert_close(stacked.value(curve, conditional=True), wanted)
 
 
-def make_block(pair: Model, name: str, steps: int = 1) -> Block:
+def make_block(pair, name, steps=1):
     rng = np.random.default_rng(0)
     players = []
     for network in (pair.generator, pair.discriminator):
@@ -65,8 +60,8 @@ def make_block(pair: Model, name: str, steps: int = 1) -> Block:
     return Block(Game(loss(name), 10.0, steps, conditional=False), *players)
 
 
-def make_feed(pair: Model) -> Feed:
-    def endless(make: Any) -> Iterator[Any]:
+def make_feed(pair):
+    def endless(make):
         while True:
             yield make()
 
@@ -83,9 +78,7 @@ class NoWaiting(TorchDispatchMode):  # type: ignore[no-untyped-call]
 
     WAITING = ("_local_scalar_dense", "nonzero", "masked_select", "is_nonzero", "unique", "equal")
 
-    def __torch_dispatch__(
-        self, func: Any, types: Any, args: Any = (), kwargs: dict[str, Any] | None = None
-    ) -> Any:
+    def __torch_dispatch__(self, func, types, args=(), kwargs=None):
         name = func.overloadpacket.__name__
         assert not name.startswith(self.WAITING), f"{name} waits for the device"
         return func(*args, **(kwargs or {}))
@@ -122,11 +115,11 @@ def test_real_and_generated_images_share_a_pass_unless_samples_are_coupled(
         descend = block.critics.player.descend
         correct = block.critics.player.correct
 
-        def __call__(self, x: Tensor) -> Any:
+        def __call__(self, x):
             seen.append(x.shape[1])
             return watched(x)
 
-        def pull(self, *_: Any) -> Any:
+        def pull(self, *_):
             return torch.zeros(NODES, BATCH, *pair.image_shape)
 
     watched = block.critics.player

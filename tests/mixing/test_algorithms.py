@@ -4,30 +4,26 @@ import numpy as np
 import pytest
 import torch
 from scipy.sparse import csr_array
-from torch import Tensor
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError
-from p2pgan.mixing.algorithms import ALGORITHMS, OPTIONAL, TRAITS, Algorithm, algorithm
+from p2pgan.mixing.algorithms import ALGORITHMS, OPTIONAL, TRAITS, algorithm
 from p2pgan.mixing.averaging import consensus_distance, mix, mixing_rows, unique_rows
 from p2pgan.mixing.own import Algorithm as OwnAlgorithm
-from p2pgan.mixing.peer_selection import Neighbors
 from p2pgan.plan.own_code.loading import admit
-from p2pgan.types import NETS, Net
+from p2pgan.types import NETS
 
 COMPLETE = [[j for j in range(8) if j != i] for i in range(8)]
 
 
-def some_vectors(nodes: int) -> dict[Net, Tensor]:
+def some_vectors(nodes):
     generator = torch.Generator().manual_seed(0)
     return {net: torch.randn(nodes, 50, generator=generator) for net in NETS}
 
 
-def matrices(
-    value: Algorithm, neighbors: Neighbors, config: ExchangeConfig, seed: int = 0
-) -> dict[Net, np.ndarray]:
+def matrices(value, neighbors, config, seed=0):
     """`W` of each network at one exchange in lockstep; identity where nothing is exchanged."""
     draw, stream = value.draw(config, lockstep=True), np.random.default_rng(seed)
     by_net = {net: np.eye(len(neighbors)) for net in NETS}
@@ -38,9 +34,7 @@ def matrices(
     return by_net
 
 
-def exchange(
-    value: Algorithm, neighbors: Neighbors, config: ExchangeConfig, rounds: int
-) -> dict[Net, Tensor]:
+def exchange(value, neighbors, config, rounds):
     vectors = some_vectors(len(neighbors))
     for seed in range(rounds):
         for net, w_NN in matrices(value, neighbors, config, seed).items():
@@ -89,7 +83,7 @@ def test_gossip_ind_draws_for_each_network_on_its_own():
 
 
 def test_fl_gan_takes_the_mean_of_everybody_whatever_the_overlay():
-    alone: Neighbors = [[] for _ in range(8)]
+    alone = [[] for _ in range(8)]
     vectors = exchange(algorithm("fl-gan"), alone, ExchangeConfig(draw="push"), rounds=1)
     for net in NETS:
         wanted = some_vectors(8)[net].mean(0).expand(8, -1)
@@ -100,7 +94,7 @@ def test_fl_gan_takes_the_mean_of_everybody_whatever_the_overlay():
 def test_two_nodes_with_a_forced_exchange_are_fl_gan_bit_for_bit(name):
     """Thesis, section 4.2: for n = 2 all methods that share coincide."""
     forced = ExchangeConfig(fixed_points=False)
-    pair: Neighbors = [[1], [0]]
+    pair = [[1], [0]]
     gossip = exchange(algorithm(name), pair, forced, rounds=4)
     fl_gan = exchange(algorithm("fl-gan"), pair, forced, rounds=4)
     assert all(torch.equal(gossip[net], fl_gan[net]) for net in NETS)

@@ -16,7 +16,7 @@ RECEIVER_P = torch.tensor([3.0, 1.0, 0.0, 0.0])
 KNOWN_KP = torch.tensor([[1.0, 1.0, 1.0, 1.0], [3.0, 1.0, -1.0, 1.0]])
 
 
-def sent(kind: str, strength: float | None = None, **known: object) -> torch.Tensor:
+def sent(kind, strength=None, **known):
     config = AttackConfig(kind=kind, strength=strength)  # type: ignore[arg-type]
     return forged(config, OWN_P, stream(0, "0", "attack"), **known)  # type: ignore[arg-type]
 

@@ -6,7 +6,6 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 from scipy.sparse import csr_array
-from torch import Tensor
 
 from p2pgan.mixing import averaging as rules_module
 from p2pgan.mixing.averaging import (
@@ -22,27 +21,27 @@ from p2pgan.mixing.averaging import (
     unique_rows,
     weighted_sums,
 )
-from p2pgan.mixing.peer_selection import Arrivals, everyone
+from p2pgan.mixing.peer_selection import everyone
 
 
-def vectors(nodes: int, seed: int = 0, parameters: int = 7) -> Tensor:
+def vectors(nodes, seed=0, parameters=7):
     values = np.random.default_rng(seed).normal(size=(nodes, parameters))
     return torch.from_numpy(values.astype(np.float32))
 
 
-def mixing_matrix(arrivals: Arrivals) -> csr_array:
+def mixing_matrix(arrivals):
     """`W` written out, `(N, N)`."""
     rows = mixing_rows(arrivals)
     return rows.w_MN[rows.row_of_N]
 
 
-def mixed(w_NN: csr_array | Rows, vectors_NP: Tensor) -> Tensor:
+def mixed(w_NN, vectors_NP):
     result = vectors_NP.clone()
     mix(w_NN if isinstance(w_NN, Rows) else unique_rows(w_NN), result)
     return result
 
 
-def dense(arrivals: Arrivals) -> np.ndarray:
+def dense(arrivals):
     """The mixing matrix by its definition, row by row."""
     w_NN = np.zeros((len(arrivals), len(arrivals)))
     for node, sources in enumerate(arrivals):
@@ -52,7 +51,7 @@ def dense(arrivals: Arrivals) -> np.ndarray:
 
 
 @st.composite
-def any_arrivals(draw: st.DrawFn) -> Arrivals:
+def any_arrivals(draw):
     """For up to six nodes, any sets of others to hear from in any order, or everyone."""
     nodes = draw(st.integers(1, 6))
     others = [[j for j in range(nodes) if j != i] for i in range(nodes)]
@@ -65,10 +64,10 @@ def any_arrivals(draw: st.DrawFn) -> Arrivals:
 
 
 @st.composite
-def symmetric_arrivals(draw: st.DrawFn) -> Arrivals:
+def symmetric_arrivals(draw):
     """Pairs that hear from each other: a symmetric doubly stochastic matrix."""
     order = draw(st.permutations(range(draw(st.integers(2, 7)))))
-    arrivals: list[list[int]] = [[] for _ in order]
+    arrivals = [[] for _ in order]
     for a, b in zip(order[::2], order[1::2], strict=False):
         arrivals[a], arrivals[b] = [b], [a]
     return arrivals
@@ -169,7 +168,7 @@ def test_weighted_sums_are_rows_of_the_product(arrivals, seed):
 def test_long_vectors_are_mixed_to_their_last_value(monkeypatch, at_once):
     """Vectors are mixed some columns at a time: 1, 1, 3, 10 and 10 of 10."""
     monkeypatch.setattr(rules_module, "VALUES_AT_ONCE", at_once)
-    arrivals: Arrivals = [[1, 2], range(4), [], [0]]
+    arrivals = [[1, 2], range(4), [], [0]]
     before = vectors(4, parameters=10)
     wanted = dense(arrivals) @ before.double().numpy()
     for after in (

@@ -1,6 +1,5 @@
 """Sums among peers: exact, and all that one of them, or anybody who listens, learns by them."""
 
-from collections.abc import Mapping, Sequence
 from itertools import combinations
 
 import numpy as np
@@ -13,11 +12,11 @@ NODES = ("a", "b", "c", "d", "e")
 WORDS = 5
 
 
-def secret_of(seed: int) -> bytes:
+def secret_of(seed):
     return np.random.default_rng(seed).bytes(32)
 
 
-def added(vectors: Sequence[np.ndarray]) -> np.ndarray:
+def added(vectors):
     """Modulo 2⁶⁴."""
     return np.asarray(np.sum(vectors, axis=0, dtype=np.uint64))
 
@@ -25,21 +24,21 @@ def added(vectors: Sequence[np.ndarray]) -> np.ndarray:
 class Play:
     """Nodes with words of their own."""
 
-    def __init__(self, nodes: Sequence[str] = NODES, seed: int = 0) -> None:
+    def __init__(self, nodes=NODES, seed=0):
         rng = np.random.default_rng(seed)
         self.masks = {n: Masks(n, "boot", secret_of(100 * seed + i)) for i, n in enumerate(nodes)}
         self.words = {n: rng.integers(0, 2**63, WORDS).astype(WORD) for n in nodes}
 
-    def roster(self, *nodes: str) -> dict[str, bytes]:
+    def roster(self, *nodes):
         return {node: self.masks[node].public for node in nodes or self.masks}
 
-    def under_masks(self, roster: Mapping[str, bytes]) -> dict[str, np.ndarray]:
+    def under_masks(self, roster):
         return {
             node: np.frombuffer(self.masks[node].mask(self.words[node].tobytes(), roster), WORD)
             for node in roster
         }
 
-    def sum_of(self, nodes: Sequence[str]) -> np.ndarray:
+    def sum_of(self, nodes):
         return added([self.words[node] for node in nodes])
 
 
@@ -66,7 +65,7 @@ def test_a_key_that_is_none_is_not_accepted():
     assert not any(masks.accepts(public) for public in (b"", bytes(32), b"\1" + bytes(31)))
 
 
-def without_own(play: Play, roster: Mapping[str, bytes]) -> dict[str, np.ndarray]:
+def without_own(play, roster):
     """Masked words whose own masks are taken away, as everybody has them in the end."""
     found = play.under_masks(roster)
     for node, words_P in found.items():
@@ -75,7 +74,7 @@ def without_own(play: Play, roster: Mapping[str, bytes]) -> dict[str, np.ndarray
     return found
 
 
-def known_masks(play: Play, roster: Mapping[str, bytes], node: str) -> dict[str, np.ndarray]:
+def known_masks(play, roster, node):
     """What a node can take away of the masks of each other one."""
     pair = play.masks[node]._pair
     masks = {}
@@ -86,7 +85,7 @@ def known_masks(play: Play, roster: Mapping[str, bytes], node: str) -> dict[str,
     return masks
 
 
-def recovered(vectors: Sequence[np.ndarray], play: Play, seen_by: str) -> set[str]:
+def recovered(vectors, play, seen_by):
     """Nodes whose words some sum or difference of these vectors is."""
     found = set()
     for size in range(1, len(vectors) + 1):

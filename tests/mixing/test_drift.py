@@ -1,27 +1,25 @@
 """When networks are worth sending again, against lengths in float64."""
 
 import math
-from typing import Any
 
 import numpy as np
 import pytest
 import torch
 from hypothesis import given
 from hypothesis import strategies as st
-from torch import Tensor
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
 from p2pgan.mixing.drift import Movement, movement
-from p2pgan.types import NETS, Net
+from p2pgan.types import NETS
 
 
-def networks(seed: int) -> dict[Net, Tensor]:
+def networks(seed):
     rng = np.random.default_rng(seed)
     return {net: torch.from_numpy(rng.normal(size=30).astype(np.float32)) for net in NETS}
 
 
-def share(own_P: Tensor, sent: np.ndarray) -> float:
+def share(own_P, sent):
     own = own_P.numpy().astype(np.float64)
     return math.dist(own, sent) / math.hypot(*own)
 
@@ -63,7 +61,7 @@ def test_who_recalls_what_was_sent_goes_on_from_there():
 @pytest.mark.parametrize("name", sorted(ALGORITHMS))
 def test_only_those_who_push_watch_what_they_push(name):
     own, config = networks(0), ExchangeConfig(threshold=0.1)
-    watched: dict[str, Any] = {
+    watched = {
         **{name: {"G", "D"} for name in ("gossip", "gossip-ind", "gosgd", "push-sum")},
     }
     watched |= dict.fromkeys(("gossipgrad", "braintorrent"), watched["gossip"])

@@ -9,7 +9,7 @@ from p2pgan.mixing.secure_keys import MOST, WORD, clipped, decode, encode, round
 LIMIT = 8.0
 
 
-def mean_of(vectors: np.ndarray, weights: np.ndarray) -> np.ndarray:
+def mean_of(vectors, weights):
     """As masked updates are added up."""
     sum_P = np.zeros(vectors.shape[1], WORD)
     for vector_P, weight in zip(vectors, weights, strict=True):

@@ -7,7 +7,6 @@ import pytest
 import torch
 from hypothesis import given
 from hypothesis import strategies as st
-from torch import Tensor
 
 from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.mixing.coordinator import (
@@ -28,7 +27,7 @@ from p2pgan.seeds import EVERYONE, stream
 SIZE = 9
 
 
-def vectors(number: int, seed: int = 0) -> Tensor:
+def vectors(number, seed=0):
     values = np.random.default_rng(seed).normal(size=(number, SIZE))
     return torch.from_numpy(values.astype(np.float32))
 

@@ -23,7 +23,7 @@ from p2pgan.mixing.last_step import (
     merits,
     spreading_rounds,
 )
-from p2pgan.mixing.peer_selection import Draw, Neighbors, permutation, push
+from p2pgan.mixing.peer_selection import permutation, push
 
 votes = st.lists(
     st.builds(Vote, st.sampled_from("abc"), st.sampled_from("abc"), st.floats(0, WORST, width=32)),
@@ -31,11 +31,11 @@ votes = st.lists(
 )
 
 
-def neighbors_of(graph: nx.Graph) -> Neighbors:
+def neighbors_of(graph):
     return [sorted(graph[node]) for node in sorted(graph)]
 
 
-def elect(draw: Draw, neighbors: Neighbors, seed: int, rounds: Schedule) -> list[Voter]:
+def elect(draw, neighbors, seed, rounds):
     """A whole election among nodes whose pairs are worth a random number to every judge."""
     rng = np.random.default_rng(seed)
     nodes = [str(index) for index in range(len(neighbors))]
@@ -112,7 +112,7 @@ def test_merging_is_union_in_any_order_however_often(first, second, third):
     assert {(v.origin, v.judge) for v in one} == {
         (v.origin, v.judge) for v in (*first, *second, *third)
     }
-    worst: dict[tuple[str, str], float] = {}
+    worst = {}
     for origin, judge, score in (*first, *second, *third):
         worst[origin, judge] = max(score, worst.get((origin, judge), 0.0))
     assert {(v.origin, v.judge): v.score for v in one} == worst
@@ -126,7 +126,7 @@ def test_a_copy_stays_as_it_was():
     assert list(copied) == [Vote("a", "b", 1.0)]
 
 
-def by_normal_equations(votes: list[Vote]) -> dict[str, float]:
+def by_normal_equations(votes):
     """The same least squares with the same shrinkage, solved at once in float64."""
     origins = sorted({vote.origin for vote in votes})
     judges = sorted({vote.judge for vote in votes})
@@ -141,7 +141,7 @@ def by_normal_equations(votes: list[Vote]) -> dict[str, float]:
     return {origin: scores.mean() + part for origin, part in zip(origins, parts, strict=False)}
 
 
-def random_votes(seed: int, nodes: int = 12, harsh: float = 50.0) -> tuple[list[Vote], np.ndarray]:
+def random_votes(seed, nodes=12, harsh=50.0):
     """Five votes on each candidate by judges who differ much, and what the candidates are worth."""
     rng = np.random.default_rng(seed)
     worth_N, level_N = 100 + 10 * rng.normal(size=nodes), harsh * rng.uniform(size=nodes)

@@ -8,7 +8,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.mixing.coordinator import (
-    Places,
     batch_count,
     batches_of,
     first_places,
@@ -22,11 +21,11 @@ SIZES = st.integers(1, 12).flatmap(lambda w: st.tuples(st.just(w), st.integers(1
 """w workers, n discriminators."""
 
 
-def workers_of(count: int) -> list[str]:
+def workers_of(count):
     return [f"w{index}" for index in range(count)]
 
 
-def check_places(places: Places, workers: list[str], slots: int) -> None:
+def check_places(places, workers, slots):
     """Every discriminator is somewhere, and no worker has two."""
     assert sorted(places) == list(range(slots))
     assert set(places.values()) <= set(workers)
@@ -114,7 +113,7 @@ def test_everybody_moves_to_another_worker(sizes, seed):
 def test_all_moves_without_a_fixed_point_are_equally_likely():
     """Nine derangements of four; 2,000 draws, each within five standard deviations."""
     rng, start = np.random.default_rng(0), dict(enumerate(workers_of(4)))
-    counts: dict[tuple[str, ...], int] = {}
+    counts = {}
     for _ in range(2000):
         drawn = tuple(moved(start, workers_of(4), rng).values())
         counts[drawn] = counts.get(drawn, 0) + 1
@@ -136,14 +135,14 @@ def test_every_worker_gets_its_turn():
 
 
 def test_a_lone_discriminator_with_one_worker_stays():
-    places: Places = {2: "w0"}
+    places = {2: "w0"}
     after = moved(places, ["w0"], np.random.default_rng(0))
     assert after == places
     assert after is not places
 
 
 def test_slots_that_are_lost_are_not_moved():
-    places: Places = {0: "w0", 3: "w1"}
+    places = {0: "w0", 3: "w1"}
     after = moved(places, ["w0", "w1"], np.random.default_rng(0))
     assert after == {0: "w1", 3: "w0"}
     assert places == {0: "w0", 3: "w1"}
@@ -156,7 +155,7 @@ def test_the_same_stream_is_the_same_moves():
 
 
 def test_a_lost_discriminator_is_copied_to_an_idle_worker():
-    places: Places = {0: "w0", 2: "w2"}
+    places = {0: "w0", 2: "w2"}
     found = {
         replacement(1, places, workers_of(5), 1, np.random.default_rng(seed)) for seed in range(100)
     }
@@ -169,7 +168,7 @@ def test_where_nobody_is_idle_it_is_not_made_again():
 
 def test_a_copy_is_of_the_same_architecture():
     """Slots are dealt to two architectures in turn; only slot 3 is like slot 1."""
-    places: Places = {0: "w0", 2: "w2", 3: "w3"}
+    places = {0: "w0", 2: "w2", 3: "w3"}
     for seed in range(20):
         found = replacement(1, places, workers_of(5), 2, np.random.default_rng(seed))
         assert found is not None

@@ -1,14 +1,12 @@
 """How nodes take in what neighbors send, against loops in float64, and what liars can do to it."""
 
 import math
-from collections.abc import Sequence
 
 import numpy as np
 import pytest
 import torch
 from hypothesis import given
 from hypothesis import strategies as st
-from torch import Tensor
 
 from p2pgan.config.robust import RobustConfig
 from p2pgan.mixing.averaging import Incoming, merge
@@ -18,24 +16,22 @@ SIZE = 40
 CLIPPED = RobustConfig(generator="clipped-gossip", discriminator="clipped-gossip:0.5")
 
 
-def no_merit(vector_P: Tensor) -> float:
+def no_merit(vector_P):
     raise AssertionError("nobody asked for a gate")
 
 
-def vectors(seed: int, count: int, scale: float = 1.0) -> Tensor:
+def vectors(seed, count, scale=1.0):
     values = np.random.default_rng(seed).normal(scale=scale, size=(count, SIZE))
     return torch.from_numpy(values.astype(np.float32))
 
 
-def trained(start_P: Tensor, by: float, seed: int = 9) -> Tensor:
+def trained(start_P, by, seed=9):
     """A vector that far from where it began."""
     step_P = vectors(seed, 1)[0]
     return start_P + by * step_P / float(step_P.norm())
 
 
-def naive(
-    own: np.ndarray, came: Sequence[np.ndarray], weights: Sequence[float], radius: float
-) -> np.ndarray:
+def naive(own, came, weights, radius):
     """The formula of the paper, term by term."""
     mixed = own.copy()
     for vector, weight in zip(came, weights, strict=True):
@@ -170,10 +166,10 @@ def test_a_liar_cannot_walk_the_radius():
     together. If the radius followed from past distances, they would drive each other apart."""
     rng, nodes, rounds = np.random.default_rng(0), 16, 300
 
-    def apart(rule_of_past: bool) -> float:
+    def apart(rule_of_past):
         vectors_NP = torch.zeros(nodes, SIZE)
         rules = [ClippedGossip(vector_P) for vector_P in vectors_NP]
-        past: list[list[float]] = [[] for _ in range(nodes)]
+        past = [[] for _ in range(nodes)]
         for _ in range(rounds):
             steps = rng.normal(size=(nodes, SIZE)) / math.sqrt(SIZE)
             vectors_NP += torch.from_numpy(steps.astype(np.float32))

@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 from p2pgan.mixing.guard import Segment, UsualNorms, norms
 
 
-def vector(*norms: float) -> np.ndarray:
+def vector(*norms):
     """Two values for each norm."""
     return np.repeat(np.array(norms, dtype=np.float32) / math.sqrt(2), 2)
 
 
-def usual(*norms: float, factor: float = 10.0) -> UsualNorms:
+def usual(*norms, factor=10.0):
     return UsualNorms([Segment(2, norm) for norm in norms], factor)
 
 

@@ -12,8 +12,6 @@ from hypothesis import strategies as st
 from p2pgan.errors import OverlayError
 from p2pgan.mixing import peer_selection
 from p2pgan.mixing.peer_selection import (
-    Draw,
-    Neighbors,
     everyone,
     matching,
     permutation,
@@ -22,25 +20,25 @@ from p2pgan.mixing.peer_selection import (
 )
 
 
-def rng(seed: int = 0) -> np.random.Generator:
+def rng(seed=0):
     return np.random.default_rng(seed)
 
 
-def neighbors_of(graph: "nx.Graph[int]") -> Neighbors:
+def neighbors_of(graph):
     return [sorted(graph[node]) for node in sorted(graph)]
 
 
-def complete(nodes: int) -> Neighbors:
+def complete(nodes):
     return neighbors_of(nx.complete_graph(nodes))
 
 
 @st.composite
-def graphs(draw: st.DrawFn, least: int = 1) -> Neighbors:
+def graphs(draw, least=1):
     """Any graph of up to eight nodes, connected or not."""
     nodes = draw(st.integers(least, 8))
     pairs = list(itertools.combinations(range(nodes), 2))
     chosen = draw(st.lists(st.sampled_from(pairs), unique=True)) if pairs else []
-    graph: nx.Graph[int] = nx.empty_graph(nodes)
+    graph = nx.empty_graph(nodes)
     graph.add_edges_from(chosen)
     return neighbors_of(graph)
 
@@ -77,7 +75,7 @@ def test_vectors_travel_along_edges_only(name, neighbors, seed):
 
 @pytest.mark.parametrize("name", ALL_DRAWS)
 def test_a_draw_follows_from_its_stream(name):
-    def drawn(seed: int) -> list[str]:
+    def drawn(seed):
         stream = rng(seed)
         return [str(ALL_DRAWS[name](complete(6), stream)) for _ in range(5)]
 
@@ -124,12 +122,12 @@ def test_two_nodes_without_fixed_points_swap():
         assert permutation(fixed_points=False)([[1], [0]], rng(seed)) == [[1], [0]]
 
 
-def draw_counts(draw: Draw, neighbors: Neighbors, times: int) -> Counter[str]:
+def draw_counts(draw, neighbors, times):
     stream = rng(11)
     return Counter(str(draw(neighbors, stream)) for _ in range(times))
 
 
-def chi_square(counts: Counter[str], cells: int) -> float:
+def chi_square(counts, cells):
     expected = counts.total() / cells
     seen = sum((count - expected) ** 2 / expected for count in counts.values())
     return seen + (cells - len(counts)) * expected

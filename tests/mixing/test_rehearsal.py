@@ -7,18 +7,18 @@ import pytest
 from p2pgan.mixing import last_step as rehearsal
 from p2pgan.mixing.averaging import mixing_rows
 from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
-from p2pgan.mixing.peer_selection import Arrivals, Neighbors, permutation, push
+from p2pgan.mixing.peer_selection import permutation, push
 
 
-def neighbors_of(graph: nx.Graph) -> Neighbors:
+def neighbors_of(graph):
     return [sorted(graph[node]) for node in sorted(graph)]
 
 
-def rng(seed: int = 0) -> np.random.Generator:
+def rng(seed=0):
     return np.random.default_rng(seed)
 
 
-def everybody(neighbors: Neighbors, stream: np.random.Generator) -> Arrivals:
+def everybody(neighbors, stream):
     """All neighbors send: what spreads takes as many rounds as the diameter."""
     del stream
     return neighbors
@@ -78,7 +78,7 @@ def test_pieces_are_expected_to_agree_among_themselves_only():
 def test_there_is_an_end_where_nothing_moves(monkeypatch):
     monkeypatch.setattr(rehearsal, "ROUNDS_MAX", 7)
 
-    def nobody(neighbors: Neighbors, stream: np.random.Generator) -> Arrivals:
+    def nobody(neighbors, stream):
         del stream
         return [[] for _ in neighbors]
 

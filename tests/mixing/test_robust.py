@@ -1,19 +1,16 @@
 """Robust rules against plain loops in float64, and against liars."""
 
-from collections.abc import Callable, Sequence
-
 import numpy as np
 import pytest
 import torch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from scipy.optimize import minimize
-from torch import Tensor
 
 from p2pgan.config.robust import FORMS
 from p2pgan.errors import ConfigError
 from p2pgan.mixing import robust
-from p2pgan.mixing.robust import Aggregator, aggregate, aggregator, check_rows
+from p2pgan.mixing.robust import aggregate, aggregator, check_rows
 
 SIZE = 7
 ROWS, LIARS = 11, 3
@@ -30,32 +27,30 @@ SEEDS = st.integers(0, 2**32 - 1)
 few = settings(max_examples=25)
 
 
-def rule(text: str) -> Aggregator:
+def rule(text):
     found = aggregator(text, "robust.generator")
     assert found is not None
     return found
 
 
-def vectors(seed: int, rows: int = ROWS) -> Tensor:
+def vectors(seed, rows=ROWS):
     values = np.random.default_rng(seed).normal(size=(rows, SIZE))
     return torch.from_numpy(values.astype(np.float32))
 
 
-def shares(seed: int) -> Tensor:
+def shares(seed):
     return torch.from_numpy(np.random.default_rng(seed + 1).uniform(0.5, 2, ROWS))
 
 
 # -- the same in plain Python ----------------------------------------------------------------------
 
-Rows = Sequence[np.ndarray]
 
-
-def middle(rows: Rows, cut: int) -> np.ndarray:
+def middle(rows, cut):
     columns = [sorted(float(row[j]) for row in rows) for j in range(SIZE)]
     return np.array([np.mean(column[cut : len(column) - cut]) for column in columns])
 
 
-def closest(rows: Rows, weights: np.ndarray, kept: int) -> np.ndarray:
+def closest(rows, weights, kept):
     scores = []
     for i, row in enumerate(rows):
         others = sorted(float(((row - x) ** 2).sum()) for j, x in enumerate(rows) if j != i)
@@ -64,27 +59,27 @@ def closest(rows: Rows, weights: np.ndarray, kept: int) -> np.ndarray:
     return np.average([rows[i] for i in best], 0, weights[best])
 
 
-def least_distances(rows: Rows, weights: np.ndarray, _: np.ndarray) -> np.ndarray:
-    def total(point: np.ndarray) -> float:
+def least_distances(rows, weights, _):
+    def total(point):
         return float(weights @ np.linalg.norm(np.stack(rows) - point, axis=1))
 
     found = minimize(total, np.mean(rows, 0), method="BFGS", options={"gtol": 1e-9})
     return np.asarray(found.x)
 
 
-def clipped(rows: Rows, weights: np.ndarray, centre: np.ndarray, radius: float) -> np.ndarray:
+def clipped(rows, weights, centre, radius):
     result = centre.copy()
     for w, x in zip(weights / weights.sum(), rows, strict=True):
         result += w * (x - centre) * min(1, radius / np.linalg.norm(x - centre))
     return result
 
 
-def clipped_at_the_median(rows: Rows, weights: np.ndarray, centre: np.ndarray) -> np.ndarray:
+def clipped_at_the_median(rows, weights, centre):
     distances = [float(np.linalg.norm(x - centre)) for x in rows]
     return clipped(rows, weights, centre, sorted(distances)[len(rows) // 2])
 
 
-REFERENCES: dict[str, Callable[[Rows, np.ndarray, np.ndarray], np.ndarray]] = {
+REFERENCES = {
     "median": lambda x, w, v: np.median(x, 0),
     f"trimmed-mean:{LIARS}": lambda x, w, v: middle(x, LIARS),
     f"krum:{LIARS}": lambda x, w, v: closest(x, w, 1),

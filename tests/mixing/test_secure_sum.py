@@ -1,10 +1,8 @@
 """Sums under masks: right whoever drops out, and all that a coordinator learns."""
 
-from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations, product
 from os import urandom
-from typing import Any, Final
 
 import numpy as np
 import pytest
@@ -33,10 +31,10 @@ from p2pgan.mixing.secure_sum import (
     unpacked,
 )
 
-NEVER: Final = 4
+NEVER = 4
 """A worker that drops out before none of the three questions."""
 
-WORDS: Final = 5
+WORDS = 5
 
 
 @dataclass
@@ -52,18 +50,13 @@ class Played:
     came: tuple[int, ...] = ()
     sum_P: np.ndarray = field(default_factory=lambda: np.zeros(WORDS, WORD))
 
-    def view(self) -> list[Any]:
+    def view(self):
         """To the byte."""
         words = {place: words_P.tobytes() for place, words_P in self.words.items()}
         return [self.introductions, self.sealed, words, self.revealed, self.sum_P.tobytes()]
 
 
-def play(
-    values: Mapping[int, np.ndarray],
-    terms: SumTerms,
-    drops: Mapping[int, int] | None = None,
-    randoms: Mapping[int, Callable[[int], bytes]] | None = None,
-) -> Played:
+def play(values, terms, drops=None, randoms=None):
     """All steps of a sum.
 
     Args:
@@ -75,7 +68,7 @@ def play(
     """
     lost, randoms = drops or {}, randoms or {}
 
-    def there(question: int) -> list[int]:
+    def there(question):
         return [p for p in values if lost.get(p, NEVER) > question]
 
     played = Played(terms)
@@ -98,12 +91,12 @@ def play(
     return played
 
 
-def values_of(count: int, seed: int = 0) -> dict[int, np.ndarray]:
+def values_of(count, seed=0):
     rng = np.random.default_rng(seed)
     return {p: rng.integers(0, 2**32, WORDS).astype(WORD) for p in range(1, count + 1)}
 
 
-def total(values: Mapping[int, np.ndarray], places: Sequence[int]) -> np.ndarray:
+def total(values, places):
     sum_P = np.zeros(WORDS, WORD)
     for place in places:
         sum_P += values[place]
@@ -143,10 +136,10 @@ def test_more_than_two_thirds_are_needed():
 # -- what the coordinator learns -------------------------------------------------------------------
 
 
-def known_keys(played: Played) -> set[tuple[bytes, str]]:
+def known_keys(played):
     """Keys of masks that a coordinator can put together from all that came to it, whether the
     protocol has it do so or not: those of secrets of which it has enough shares."""
-    shares: dict[int, dict[int, list[int]]] = {}
+    shares = {}
     for place, data in played.revealed.items():
         size = 4 + SECRET_BYTES
         for start in range(0, len(data), size):
@@ -172,11 +165,11 @@ def known_keys(played: Played) -> set[tuple[bytes, str]]:
     return found
 
 
-def own_key(secret: int) -> bytes:
+def own_key(secret):
     return derive(masking._bytes(secret), b"own mask")
 
 
-def exposed(played: Played) -> set[int]:
+def exposed(played):
     """Workers of whose words all masks are known to the coordinator."""
     known = {name for _, name in known_keys(played)}
     return {
@@ -191,7 +184,7 @@ def exposed(played: Played) -> set[int]:
     }
 
 
-FIVE: Final = SumTerms(occasion=b"", least=4, most=5)
+FIVE = SumTerms(occasion=b"", least=4, most=5)
 
 
 def test_no_worker_is_exposed_late_ones_neither():
@@ -205,7 +198,7 @@ def test_no_worker_is_exposed_late_ones_neither():
 def test_who_told_both_secrets_of_a_worker_would_expose_it(monkeypatch):
     """The weakness that two masks are there for; it has to be found."""
 
-    def reveal_all(self: Any, survivors: bytes) -> bytes:
+    def reveal_all(self, survivors):
         came = unpacked(survivors, 0)
         honest = {v: masking._bytes(pair[v in came]) for v, pair in self._shares.items()}
         return packed(honest) + packed(
@@ -229,26 +222,24 @@ def test_a_single_mask_would_expose_who_is_late(monkeypatch):
 class Oracle:
     """Masks that are truly random, as AES is taken to be: a vector for each key."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed):
         self.rng = np.random.default_rng(seed)
-        self.masks: dict[bytes, np.ndarray] = {}
-        self.changes: dict[bytes, np.ndarray] = {}
+        self.masks = {}
+        self.changes = {}
         """What is added to the masks of some keys."""
 
-    def add_mask(self, key: bytes, sum_P: np.ndarray, *, sign: int = 1) -> None:
+    def add_mask(self, key, sum_P, *, sign=1):
         if key not in self.masks:
             self.masks[key] = self.rng.integers(0, 2**32, WORDS).astype(WORD)
         mask_P = self.masks[key] + self.changes.get(key, np.zeros(WORDS, WORD))
         sum_P += mask_P if sign > 0 else np.uint32(0) - mask_P
 
 
-def seeded(seed: int) -> dict[int, Callable[[int], bytes]]:
+def seeded(seed):
     return {p: np.random.default_rng((seed, p)).bytes for p in range(1, 6)}
 
 
-def two_views(
-    monkeypatch: pytest.MonkeyPatch, drops: dict[int, int], moved: tuple[int, int], late: int = 0
-) -> tuple[Played, Played, set[bytes]]:
+def two_views(monkeypatch, drops, moved, late=0):
     """The same sum twice: one worker has more by what another has less, and the mask that the two
     have in common is another. What a late one has is anything, under another mask of its own.
 
@@ -257,10 +248,10 @@ def two_views(
     """
     oracle = Oracle(0)
     monkeypatch.setattr(masking, "add_mask", oracle.add_mask)
-    made: dict[int, Masker] = {}
+    made = {}
     make = Masker.__init__
 
-    def remember(self: Masker, place: int, *args: Any) -> None:
+    def remember(self, place, *args):
         make(self, place, *args)
         made[place] = self
 
@@ -311,7 +302,7 @@ def test_another_sum_is_seen(monkeypatch):
 # -- who breaks the rules --------------------------------------------------------------------------
 
 
-def circle(count: int = 3) -> tuple[SumTerms, dict[int, Masker], Unmasker]:
+def circle(count=3):
     terms = SumTerms(occasion=b"run 1", least=count, most=count)
     return terms, {p: Masker(p, terms, urandom) for p in range(1, count + 1)}, Unmasker(terms)
 
@@ -346,7 +337,7 @@ def test_keys_that_a_coordinator_puts_in_the_place_of_others_open_nothing():
         workers[2].meet(told)
 
 
-def known(keys: Sequence[KeyPair], secrets: Sequence[bytes]) -> dict[int, Identity]:
+def known(keys, secrets):
     """Workers that know each other's keys."""
     return {
         place: Identity(secret=secret, public_of=lambda other: keys[other - 1].public)
@@ -415,7 +406,7 @@ def test_a_worker_tells_nothing_for_a_sum_of_too_few_or_others(came):
 def test_a_wrong_share_costs_the_round_and_not_the_model(monkeypatch, drops):
     honest = Masker.reveal
 
-    def lie(self: Masker, survivors: bytes) -> bytes:
+    def lie(self, survivors):
         told = unpacked(honest(self, survivors), SECRET_BYTES)
         return packed({**told, 4: bytes(SECRET_BYTES)}) if self._place == 1 else packed(told)
 

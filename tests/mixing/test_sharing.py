@@ -1,7 +1,6 @@
 """Shamir's secret sharing: enough shares tell the secret, one less says nothing."""
 
 from collections import Counter
-from collections.abc import Callable
 from itertools import combinations, product
 from os import urandom
 
@@ -32,7 +31,7 @@ def test_a_draw_is_below_the_prime():
     assert draw(lambda size: next(answers)) == PRIME - 1
 
 
-def from_list(values: tuple[int, ...]) -> Callable[[int], bytes]:
+def from_list(values):
     left = iter(values)
     return lambda size: next(left).to_bytes(size)
 

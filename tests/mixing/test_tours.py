@@ -1,7 +1,5 @@
 """Where discriminators go."""
 
-from collections.abc import Sequence
-
 import networkx as nx
 import numpy as np
 import pytest
@@ -13,11 +11,11 @@ from p2pgan.mixing.peer_selection import Tours, extended, stops
 ROUNDS = 200
 
 
-def neighbors_of(graph: "nx.Graph[int]") -> Sequence[Sequence[int]]:
+def neighbors_of(graph):
     return [sorted(graph[node]) for node in sorted(graph)]
 
 
-def mean_absence(graph: "nx.Graph[int]", *, is_random: bool) -> float:
+def mean_absence(graph, *, is_random):
     """Rounds since a discriminator was at a node, over all of both, once all are under way."""
     neighbors, rng = neighbors_of(graph), np.random.default_rng(0)
     tours = Tours(len(graph), is_random=is_random)

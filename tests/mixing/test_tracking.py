@@ -12,7 +12,7 @@ from p2pgan.mixing.drift import Tracking
 NODES, SIZE, MOMENTS = 5, 7, 2
 
 
-def rows(seed: int) -> torch.Tensor:
+def rows(seed):
     """Networks, something like moments, and movements of 0."""
     exchanged = torch.from_numpy(np.random.default_rng(seed).normal(size=(NODES, 4 * SIZE)))
     exchanged[:, -SIZE:] = 0
@@ -68,7 +68,7 @@ def test_who_is_given_networks_has_nothing_to_correct_in_them():
 
 @pytest.mark.parametrize("is_amid", [True, False])
 def test_who_recalls_it_goes_on_from_there(is_amid):
-    def played(cut: bool) -> torch.Tensor:
+    def played(cut):
         exchanged, corrections = rows(0), torch.zeros(NODES, SIZE)
         tracking = Tracking(exchanged, corrections)
         exchanged[:, :SIZE] += torch.arange(NODES)[:, None]

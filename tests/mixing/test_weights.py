@@ -135,7 +135,7 @@ def test_sums_of_mass_stay_as_they_were(seed, fanout, rounds):
         assert own_N @ values_N == pytest.approx(mass)
 
 
-def naive(arrivals: object, weights_N: np.ndarray, values_N: np.ndarray) -> np.ndarray:
+def naive(arrivals, weights_N, values_N):
     """The published update, node by node."""
     assert isinstance(arrivals, list)
     pieces = [

@@ -1,31 +1,27 @@
 """Seats of nodes, as tests fill them, and what they save there."""
 
 import hashlib
-from pathlib import Path
-from typing import Final
 
 import msgspec
-from torch import Tensor
 
-from p2pgan.gan.model import Model
 from p2pgan.node.saving import NodePlace, Resumption, SealedState
 
-SEALED: Final = SealedState(machine=b"", draws=()).encode()
+SEALED = SealedState(machine=b"", draws=()).encode()
 """The state of a machine that remembers nothing."""
 
 
-def seat_of(node: str, path: Path, resumption: Resumption | None = None) -> NodePlace:
+def seat_of(node, path, resumption=None):
     """A node of run `run`, which saves to `path`."""
     return NodePlace(
         node=node, run="run", checkpoint=path, boot=f"{node}-boot", resumption=resumption
     )
 
 
-def contents(path: Path, model: Model) -> dict[str, str]:
+def contents(path, model):
     """SHA-256 of all networks and optimisers that were saved, and where the streams stand."""
     found = Resumption.read(path, model)
     saved = found.checkpoint
-    tensors: dict[str, Tensor] = dict(saved.kept)
+    tensors = dict(saved.kept)
     tensors.update((str(net), vector) for net, vector in saved.vectors.items())
     if saved.ema is not None:
         tensors["ema"] = saved.ema

@@ -1,28 +1,24 @@
 """What every shell does around one machine."""
 
-from collections.abc import Callable, Sequence
-from typing import Any
-
 import pytest
 
 from p2pgan.errors import CheckpointError
 from p2pgan.node.host import Ended, Host, Surroundings
-from p2pgan.node.jobs import Job, JobDone
+from p2pgan.node.jobs import JobDone
 from p2pgan.node.wire import Tallies
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.messages import Credit, Message, VectorAck
 from p2pgan.record.schema import SamplesSaved
 
 
 class Script:
     """A machine that says what it was told to say."""
 
-    def __init__(self) -> None:
-        self.instructions: list[do.Instruction] = []
+    def __init__(self):
+        self.instructions = []
 
-    def handle(self, event: ev.Event, now: float) -> Sequence[do.Instruction]:
+    def handle(self, event, now):
         del event, now
         said, self.instructions = self.instructions, []
         return said
@@ -31,64 +27,61 @@ class Script:
 class Wire:
     """Remembers vectors."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.tallies = Tallies()
-        self.vectors: list[tuple[str, int, bytes]] = []
+        self.vectors = []
 
-    def send(self, peer: str, message: Message) -> None:
+    def send(self, peer, message):
         raise AssertionError(f"a message to {peer}: {message}")
 
-    def send_vector(self, order: do.SendVector, data: bytes, chunk_bytes: int) -> str | None:
+    def send_vector(self, order, data, chunk_bytes):
         del chunk_bytes
         self.vectors.append((order.exchange, order.clock, data))
-        return None
+        return
 
-    def reply(self, route: bytes, message: Message) -> None:
+    def reply(self, route, message):
         raise AssertionError(f"an answer to {route!r}: {message}")
 
-    def credit(self, peer: str, answer: Credit | VectorAck) -> None:
+    def credit(self, peer, answer):
         raise AssertionError(f"credit of {peer}: {answer}")
 
-    def forget(self, peer: str) -> None:
+    def forget(self, peer):
         raise AssertionError(f"{peer} is forgotten")
 
-    def dial(self, peer: str, address: str) -> None:
+    def dial(self, peer, address):
         raise AssertionError(f"{peer} is dialled at {address}")
 
-    def hang_up(self, peer: str) -> None:
+    def hang_up(self, peer):
         raise AssertionError(f"{peer} is hung up on")
 
 
 class Jobs:
     """Remembers jobs."""
 
-    def __init__(self) -> None:
-        self.given: list[Job] = []
+    def __init__(self):
+        self.given = []
 
-    def give(self, job: Job) -> None:
+    def give(self, job):
         self.given.append(job)
 
-    def stop_training(self) -> None:
+    def stop_training(self):
         raise AssertionError("nobody trains")
 
 
-Say = Callable[..., None]
-
-
 @pytest.fixture
-def wire() -> Wire:
+def wire():
     return Wire()
 
 
 @pytest.fixture
-def jobs() -> Jobs:
+def jobs():
     return Jobs()
 
 
 @pytest.fixture
-def say(wire: Wire, jobs: Jobs) -> Say:
+def say(wire, jobs):
     """Has the machine say something."""
-    script: Any = Script()
+    script = Script()
     around = Surroundings(
         network=wire,
         worker=jobs,
@@ -99,7 +92,7 @@ def say(wire: Wire, jobs: Jobs) -> Say:
     )
     host = Host(script, around)
 
-    def say_(*instructions: do.Instruction, networks: bytes = b"") -> None:
+    def say_(*instructions, networks=b""):
         if networks:
             host.take(JobDone(event=ev.Started(), snapshot={"G": networks}))
         script.instructions = list(instructions)
@@ -108,9 +101,9 @@ def say(wire: Wire, jobs: Jobs) -> Say:
     return say_
 
 
-def test_what_stands_beside_scores_is_written_without_them_too(wire: Wire, jobs: Jobs) -> None:
+def test_what_stands_beside_scores_is_written_without_them_too(wire, jobs):
     """A coordinator without test images saves pictures."""
-    written: list[do.Record] = []
+    written = []
     around = Surroundings(
         network=wire,
         worker=jobs,
@@ -119,7 +112,7 @@ def test_what_stands_beside_scores_is_written_without_them_too(wire: Wire, jobs:
         clock=lambda: 0.0,
         chunk_bytes=1024,
     )
-    script: Any = Script()
+    script = Script()
     host = Host(script, around)
     saved = SamplesSaved(path="20.png", iterations=20, count=8, columns=8)
     for samples in (0, 10):
@@ -131,13 +124,13 @@ def test_what_stands_beside_scores_is_written_without_them_too(wire: Wire, jobs:
     assert [record.kind for record in written] == ["samples_saved", "scores", "samples_saved"]
 
 
-def sent(exchange: str, clock: int, *, keep: bool = True) -> do.SendVector:
+def sent(exchange, clock, *, keep=True):
     return do.SendVector(
         peer="b", exchange=exchange, nets=("G",), round=1, clock=clock, purpose="mass", keep=keep
     )
 
 
-def test_what_was_kept_is_sent_again_as_it_was(say: Say, wire: Wire) -> None:
+def test_what_was_kept_is_sent_again_as_it_was(say, wire):
     """Though the networks have changed since."""
     say(networks=b"old.")
     say(sent("a.1", 1))
@@ -146,21 +139,21 @@ def test_what_was_kept_is_sent_again_as_it_was(say: Say, wire: Wire) -> None:
     assert wire.vectors == [("a.1", 1, b"old."), ("a.1", 7, b"old.")]
 
 
-def test_what_was_forgotten_is_gone(say: Say) -> None:
+def test_what_was_forgotten_is_gone(say):
     say(networks=b"old.")
     say(sent("a.1", 1), do.Forget(exchange="a.1"))
     with pytest.raises(KeyError):
         say(do.Resend(exchange="a.1", clock=7))
 
 
-def test_what_nobody_needs_again_is_not_kept(say: Say) -> None:
+def test_what_nobody_needs_again_is_not_kept(say):
     say(networks=b"old.")
     say(sent("a.1", 1, keep=False))
     with pytest.raises(KeyError):
         say(do.Forget(exchange="a.1"))
 
 
-def test_a_mixture_gets_what_it_needs_and_nothing_else(say: Say, jobs: Jobs) -> None:
+def test_a_mixture_gets_what_it_needs_and_nothing_else(say, jobs):
     """A base, and a vector that came back; both may be forgotten at once."""
     answer = Arrival(peer="b", exchange="b.1", nets=("G",), round=1, data=b"them")
     returned = Arrival(peer="a", exchange="a.2", nets=("G",), round=1, data=b"")
@@ -183,7 +176,7 @@ BROKEN = ZeroDivisionError("in the middle")
 class Scripted:
     """A machine that bears a full disk, and ends when work fails or somebody wants it to."""
 
-    def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
+    def handle(self, event, now):
         del now
         match event:
             case ev.WorkFailed():
@@ -194,10 +187,10 @@ class Scripted:
                 return []
 
 
-def ended(*events: ev.Event, raised: tuple[BaseException, ...]) -> Ended | None:
+def ended(*events, raised):
     """How a host ends whose jobs raised that, before these events."""
-    machine: Any = Scripted()
-    nothing: Any = None
+    machine = Scripted()
+    nothing = None
     around = Surroundings(
         network=nothing,
         worker=nothing,
@@ -215,11 +208,11 @@ def ended(*events: ev.Event, raised: tuple[BaseException, ...]) -> Ended | None:
     return host.ended
 
 
-def test_the_error_is_the_one_that_ended_the_node() -> None:
+def test_the_error_is_the_one_that_ended_the_node():
     """Not that of a disk that was full for a while, long ago."""
     assert ended(raised=(FULL, BROKEN)) == Ended(reason="failed", failure="broken", error=BROKEN)
 
 
-def test_an_error_that_ended_nothing_is_none() -> None:
+def test_an_error_that_ended_nothing_is_none():
     end = ended(ev.StopRequested(reason="interrupted"), raised=(FULL,))
     assert end == Ended(reason="interrupted")

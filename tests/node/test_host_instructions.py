@@ -1,7 +1,5 @@
 """What becomes of each instruction, whatever shell is around the host."""
 
-from collections.abc import Sequence
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -13,7 +11,7 @@ from p2pgan.node.wire import Tallies, counted
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Credit, Leave, Message, VectorAck
+from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Credit, Leave, VectorAck
 from p2pgan.record.schema import (
     Evaluated,
     PeerJoined,
@@ -27,52 +25,52 @@ from p2pgan.record.schema import (
 class Recorder:
     """Surroundings that write down what they are asked, in order."""
 
-    def __init__(self) -> None:
-        self.asked: list[Any] = []
+    def __init__(self):
+        self.asked = []
         self.tallies = Tallies()
-        self.replaced: str | None = None
+        self.replaced = None
         self.refuses = False
 
-    def send(self, peer: str, message: Message) -> None:
+    def send(self, peer, message):
         counted(message, self.tallies)
         self.asked.append(("send", peer, message))
 
-    def send_vector(self, order: do.SendVector, data: bytes, chunk_bytes: int) -> str | None:
+    def send_vector(self, order, data, chunk_bytes):
         self.asked.append(("vector", order.peer, data, chunk_bytes))
         return self.replaced
 
-    def reply(self, route: bytes, message: Message) -> None:
+    def reply(self, route, message):
         self.asked.append(("reply", route, message))
 
-    def credit(self, peer: str, answer: Credit | VectorAck) -> None:
+    def credit(self, peer, answer):
         self.asked.append(("credit", peer, answer))
 
-    def forget(self, peer: str) -> None:
+    def forget(self, peer):
         self.asked.append(("forget", peer))
 
-    def dial(self, peer: str, address: str) -> None:
+    def dial(self, peer, address):
         self.asked.append(("dial", peer, address))
         if self.refuses:
             raise TransportError(expected="a free file descriptor", got="none", at="connect")
 
-    def hang_up(self, peer: str) -> None:
+    def hang_up(self, peer):
         self.asked.append(("hang up", peer))
 
-    def give(self, job: Any) -> None:
+    def give(self, job):
         self.asked.append(("job", job))
 
-    def stop_training(self) -> None:
+    def stop_training(self):
         self.asked.append("stop")
 
 
 class Told:
     """A machine that says what it is told to say to each event, and keeps the events."""
 
-    def __init__(self, *answers: Sequence[do.Instruction]) -> None:
+    def __init__(self, *answers):
         self.answers = list(answers)
-        self.heard: list[tuple[ev.Event, float]] = []
+        self.heard = []
 
-    def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
+    def handle(self, event, now):
         self.heard.append((event, now))
         return list(self.answers.pop(0)) if self.answers else []
 
@@ -80,10 +78,10 @@ class Told:
 class Around:
     """A host around a `Told`, and its surroundings."""
 
-    def __init__(self, *answers: Sequence[do.Instruction]) -> None:
+    def __init__(self, *answers):
         self.machine, self.recorder = Told(*answers), Recorder()
-        self.timers: dict[str, float] = {}
-        self.flushed: list[int] = []
+        self.timers = {}
+        self.flushed = []
         """How much had been asked at each flush of the log."""
         around = Surroundings(
             network=self.recorder,
@@ -96,7 +94,7 @@ class Around:
         )
         self.host = Host(self.machine, around)
 
-    def feed(self, *events: ev.Event) -> list[Any]:
+    def feed(self, *events):
         self.host.feed(events)
         return self.recorder.asked
 
@@ -104,16 +102,16 @@ class Around:
 EVENT = ev.LinkUp(peer="b")
 
 
-def record(kind: str, **fields: Any) -> do.Record:
+def record(kind, **fields):
     return do.Record(kind=kind, fields=fields, clock=5)
 
 
-def vector(**changes: Any) -> do.SendVector:
-    fields: dict[str, Any] = {"peer": "b", "exchange": "x", "nets": ("D", "G")}
+def vector(**changes):
+    fields = {"peer": "b", "exchange": "x", "nets": ("D", "G")}
     return do.SendVector(**{**fields, "round": 1, "clock": 1, **changes})
 
 
-def test_images_are_on_record_with_the_scores_that_they_belong_to() -> None:
+def test_images_are_on_record_with_the_scores_that_they_belong_to():
     """No machine hears of them: they decide nothing."""
     scores = record("scores", fid=1.0)
     around = Around([scores], [scores])
@@ -123,7 +121,7 @@ def test_images_are_on_record_with_the_scores_that_they_belong_to() -> None:
     assert around.feed(EVENT) == [scores, images, scores]
 
 
-def test_instructions_are_carried_out_in_order() -> None:
+def test_instructions_are_carried_out_in_order():
     leave, train = Leave(clock=1), do.Train(iterations=3)
     around = Around(
         [
@@ -144,7 +142,7 @@ def test_instructions_are_carried_out_in_order() -> None:
     assert around.machine.heard == [(EVENT, 42.0)]
 
 
-def test_timers_are_set_and_cancelled() -> None:
+def test_timers_are_set_and_cancelled():
     around = Around(
         [do.SetTimer(name="a", at_s=1.0), do.SetTimer(name="b", at_s=2.0)],
         [do.CancelTimer(name="a"), do.CancelTimer(name="c"), do.SetTimer(name="b", at_s=3.0)],
@@ -153,7 +151,7 @@ def test_timers_are_set_and_cancelled() -> None:
     assert around.timers == {"b": 3.0}
 
 
-def test_a_vector_is_what_the_work_has_made_last() -> None:
+def test_a_vector_is_what_the_work_has_made_last():
     around = Around([vector()], [vector(nets=("G",))], [vector(data=b"another's")])
     around.host.provide({"G": b"first", "D": b"old"}, lambda state: state)
     around.host.take(JobDone(event=EVENT, snapshot={"G": b"G", "D": b"D"}))
@@ -162,13 +160,13 @@ def test_a_vector_is_what_the_work_has_made_last() -> None:
     assert around.host.snapshot == {"G": b"G", "D": b"D"}
 
 
-def test_a_coordinator_sends_what_it_was_provided_with() -> None:
+def test_a_coordinator_sends_what_it_was_provided_with():
     around = Around([vector(nets=("G",))])
     around.host.provide({"G": b"first"}, lambda state: state)
     assert around.feed(EVENT) == [("vector", "b", b"first", 64)]
 
 
-def test_a_vector_that_was_replaced_is_told_after_all_that_waits() -> None:
+def test_a_vector_that_was_replaced_is_told_after_all_that_waits():
     around = Around([vector(data=b"new")])
     around.recorder.replaced = "older"
     around.feed(EVENT, EVENT)
@@ -176,13 +174,13 @@ def test_a_vector_that_was_replaced_is_told_after_all_that_waits() -> None:
     assert heard == [EVENT, EVENT, ev.VectorReplaced(peer="b", exchange="older")]
 
 
-def test_a_state_is_sealed_when_it_is_to_be_saved() -> None:
+def test_a_state_is_sealed_when_it_is_to_be_saved():
     around = Around([do.Save(state=b"state")])
     around.host.provide({}, lambda state: b"sealed " + state)
     assert around.feed(EVENT) == [("job", do.Save(state=b"sealed state"))]
 
 
-def test_what_waits_for_a_lost_peer_is_forgotten_before_the_machine_hears() -> None:
+def test_what_waits_for_a_lost_peer_is_forgotten_before_the_machine_hears():
     """What it sends then is for the next connection."""
     leave = Leave(clock=1)
     around = Around([do.Send(peer="b", message=leave)])
@@ -192,13 +190,13 @@ def test_what_waits_for_a_lost_peer_is_forgotten_before_the_machine_hears() -> N
 REDIAL_DUE = ev.TimerFired(name=REDIAL)
 
 
-def fire(around: Around) -> None:
+def fire(around):
     """As whoever fires a timer."""
     del around.timers[REDIAL]
     around.host.feed([REDIAL_DUE])
 
 
-def test_who_cannot_be_dialled_is_tried_again_and_told_of_once() -> None:
+def test_who_cannot_be_dialled_is_tried_again_and_told_of_once():
     around = Around([do.Dial(peer="b", address="tcp://b:1"), do.Dial(peer="c", address="c")])
     around.recorder.refuses = True
     refused = [
@@ -222,7 +220,7 @@ def test_who_cannot_be_dialled_is_tried_again_and_told_of_once() -> None:
     assert [event for event, _ in around.machine.heard] == [EVENT], "no machine hears of it"
 
 
-def test_who_moves_or_is_wanted_no_more_is_not_dialled_at_its_former_address() -> None:
+def test_who_moves_or_is_wanted_no_more_is_not_dialled_at_its_former_address():
     around = Around(
         [do.Dial(peer="b", address="b1"), do.Dial(peer="c", address="c1")],
         [do.Dial(peer="b", address="b2"), do.HangUp(peer="c")],
@@ -234,7 +232,7 @@ def test_who_moves_or_is_wanted_no_more_is_not_dialled_at_its_former_address() -
     assert around.recorder.asked == [("dial", "b", "b2")]
 
 
-def test_after_the_end_nothing_is_heard() -> None:
+def test_after_the_end_nothing_is_heard():
     around = Around([do.Close(reason="done"), record("x")])
     around.feed(EVENT, EVENT)
     assert len(around.machine.heard) == 1
@@ -243,7 +241,7 @@ def test_after_the_end_nothing_is_heard() -> None:
     assert len(around.machine.heard) == 1
 
 
-def test_traffic_follows_a_round_and_precedes_the_last_word() -> None:
+def test_traffic_follows_a_round_and_precedes_the_last_word():
     """With what came since the last; a round without any has none."""
     send = do.Send(peer="b", message=Leave(clock=1))
     finished = record("round_finished", round=3)
@@ -260,18 +258,18 @@ def test_traffic_follows_a_round_and_precedes_the_last_word() -> None:
     assert {it.clock for it in asked} == {5}
 
 
-def test_an_instruction_that_nobody_knows_is_a_fault_of_ours() -> None:
+def test_an_instruction_that_nobody_knows_is_a_fault_of_ours():
     with pytest.raises(AssertionError, match="unhandled instruction"):
         Around([do.Instruction()]).feed(EVENT)
 
 
-def chunk(*, asks: bool) -> Chunk:
+def chunk(*, asks):
     return Chunk(clock=7, exchange="b.x.1", nets=("G",), round=1, begin=4, end=8, total_bytes=12,
                  digest=bytes(DIGEST_BYTES), asks=asks)  # fmt: skip
 
 
 @pytest.mark.parametrize("asks", [False, True])
-def test_a_chunk_that_asks_is_answered_whatever_becomes_of_it(asks: bool) -> None:
+def test_a_chunk_that_asks_is_answered_whatever_becomes_of_it(asks):
     around = Around()
     event = ev.Received(route=b"r", message=chunk(asks=asks), payload=bytes(4))
     came = ("reply", b"r", Credit(clock=7, exchange="b.x.1", bytes=8))
@@ -279,7 +277,7 @@ def test_a_chunk_that_asks_is_answered_whatever_becomes_of_it(asks: bool) -> Non
     assert around.machine.heard == [(event, 42.0)]
 
 
-def test_credit_is_for_the_network_and_a_sign_of_life() -> None:
+def test_credit_is_for_the_network_and_a_sign_of_life():
     around = Around()
     credit = Credit(clock=1, exchange="a.x.1", bytes=4)
     ack = VectorAck(clock=1, exchange="a.x.1", accepted=True)
@@ -288,7 +286,7 @@ def test_credit_is_for_the_network_and_a_sign_of_life() -> None:
     assert around.machine.heard == [(event, 42.0) for event in events]
 
 
-def test_a_caller_that_speaks_of_credit_makes_no_sense() -> None:
+def test_a_caller_that_speaks_of_credit_makes_no_sense():
     """Vectors go to whoever we call: the machine hears of it, and blames the caller."""
     around = Around()
     event = ev.Received(route=b"r", message=Credit(clock=1, exchange="a.x.1", bytes=4))
@@ -296,7 +294,7 @@ def test_a_caller_that_speaks_of_credit_makes_no_sense() -> None:
     assert around.machine.heard == [(event, 42.0)]
 
 
-def test_nothing_is_kept_of_a_peer_that_could_not_be_dialled_and_is_given_up() -> None:
+def test_nothing_is_kept_of_a_peer_that_could_not_be_dialled_and_is_given_up():
     around = Around([do.Dial(peer="b", address="b"), do.HangUp(peer="b")])
     around.recorder.refuses = True
     around.feed(EVENT)

@@ -1,6 +1,5 @@
 """Jobs of the training thread: each becomes its own event."""
 
-from collections.abc import Mapping, Sequence
 from pathlib import Path
 from unittest.mock import Mock, call
 
@@ -8,11 +7,10 @@ import pytest
 from msgspec import structs
 
 from p2pgan.errors import CheckpointError, RemoteProtocolError
-from p2pgan.node.jobs import Criticised, Job, JobDone, NodeScores, NodeWork, perform, trained
+from p2pgan.node.jobs import Criticised, JobDone, NodeScores, NodeWork, perform, trained
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.types import Net
 
 ARRIVAL = Arrival(peer="b", exchange="b.1", nets=(), round=1, data=b"1234", slot=2, number=3)
 
@@ -22,68 +20,68 @@ WRONG = structs.replace(ARRIVAL, data=b"none")
 class Told(NodeWork):
     """Does everything, and remembers what it was asked for."""
 
-    def __init__(self) -> None:
-        self.asked: list[object] = []
+    def __init__(self):
+        self.asked = []
 
-    def snapshot(self) -> Mapping[Net, bytes]:
+    def snapshot(self):
         return {"G": b"g"}
 
-    def mix(self, order: do.Mix) -> Mapping[str, float]:
+    def mix(self, order):
         return {arrival.exchange: 0.5 for arrival in order.arrivals}
 
-    def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
+    def average(self, updates):
         return {update.exchange: 1.0 for update in updates}
 
-    def judge(self, arrival: Arrival) -> float:
+    def judge(self, arrival):
         return 4.0
 
-    def adopt(self, arrival: Arrival) -> None:
+    def adopt(self, arrival):
         self.asked.append(arrival)
 
-    def score(self) -> NodeScores:
+    def score(self):
         return NodeScores(fid=1.0, ms=2.0, samples=3)
 
-    def save(self, state: bytes) -> Path:
+    def save(self, state):
         self.asked.append(state)
         return Path("there")
 
-    def pack(self) -> tuple[bytes, int]:
+    def pack(self):
         return b"packed", 9
 
-    def mask(self, relayed: Arrival) -> tuple[bytes, int]:
+    def mask(self, relayed):
         return self._unless_wrong(relayed.data), 9
 
-    def relay(self, answers: Sequence[Arrival]) -> Mapping[str, bytes]:
+    def relay(self, answers):
         return {answer.peer: self._unless_wrong(answer.data) for answer in answers}
 
-    def unmask(self, updates: Sequence[Arrival], shares: Sequence[Arrival]) -> Mapping[str, float]:
+    def unmask(self, updates, shares):
         self._unless_wrong(shares[0].data)
         return self.average(updates)
 
-    def _unless_wrong(self, data: bytes) -> bytes:
+    def _unless_wrong(self, data):
         if data == WRONG.data:
             raise RemoteProtocolError(expected="sense", got="none", at="here")
         return data
 
-    def generate(self, slots: Sequence[int]) -> tuple[bytes, ...]:
+    def generate(self, slots):
         return tuple(bytes([slot]) for slot in slots)
 
-    def learn(self, feedback: Sequence[do.Feedback]) -> Sequence[int]:
+    def learn(self, feedback):
         return [feedback[-1].slot]
 
-    def make(self, slot: int) -> None:
+    def make(self, slot):
         self.asked.append(slot)
 
-    def take(self, arrival: Arrival) -> None:
+    def take(self, arrival):
         self.asked.append(arrival)
 
-    def criticise(self, arrival: Arrival) -> Criticised:
+    def criticise(self, arrival):
         return Criticised(arrival.data, 1.0, 2.0, 0.5)
 
 
 FEEDBACK = tuple(do.Feedback(slot=slot, data=b"") for slot in (0, 3))
 
-CASES: list[tuple[Job, ev.Event, bool]] = [
+CASES = [
     (do.Mix(arrivals=(ARRIVAL,)), ev.MixingDone(weights=(("b.1", 0.5),)), True),
     (do.Average(updates=(ARRIVAL,)), ev.AveragingDone(weights=(("b.1", 1.0),)), True),
     (do.Judge(arrival=ARRIVAL), ev.JudgingDone(score=4.0), False),
@@ -115,21 +113,21 @@ CASES: list[tuple[Job, ev.Event, bool]] = [
 
 
 @pytest.mark.parametrize(("job", "event", "is_sent"), CASES, ids=lambda v: type(v).__name__)
-def test_a_job_becomes_its_event(job: Job, event: ev.Event, is_sent: bool) -> None:
+def test_a_job_becomes_its_event(job, event, is_sent):
     """And where networks are sent as they are, a snapshot of what has become of them."""
     done = perform(Told(), job)
     assert done.event == event
     assert done.snapshot == ({"G": b"g"} if is_sent else {})
 
 
-def test_what_a_job_is_about_reaches_the_work() -> None:
+def test_what_a_job_is_about_reaches_the_work():
     work = Told()
     for job in (do.Save(state=b"s"), do.MakeDiscriminator(slot=5), do.Adopt(arrival=ARRIVAL)):
         perform(work, job)
     assert work.asked == [b"s", 5, ARRIVAL]
 
 
-def test_what_makes_no_sense_under_masks_is_told_and_not_raised() -> None:
+def test_what_makes_no_sense_under_masks_is_told_and_not_raised():
     why = "expected sense, got none - at here"
     answer = perform(Told(), do.Mask(relayed=WRONG))
     assert answer.event == ev.Packed(data=b"", objection=why)
@@ -138,12 +136,12 @@ def test_what_makes_no_sense_under_masks_is_told_and_not_raised() -> None:
         assert (done.event, done.snapshot) == (ev.SumFailed(reason=why), {})
 
 
-def test_a_disk_that_is_full_is_told_and_not_raised() -> None:
+def test_a_disk_that_is_full_is_told_and_not_raised():
     """Amid a run that is no reason to end; any other error is."""
     full = CheckpointError(expected="room", got="none", at="disk")
 
     class Full(Told):
-        def save(self, state: bytes) -> Path:
+        def save(self, state):
             raise full if state else OSError("broken")
 
     done = perform(Full(), do.Save(state=b"s"))
@@ -154,7 +152,7 @@ def test_a_disk_that_is_full_is_told_and_not_raised() -> None:
 
 
 @pytest.mark.parametrize(("job", "event", "is_sent"), CASES, ids=lambda v: type(v).__name__)
-def test_work_that_is_another_node_s_is_a_bug(job: Job, event: ev.Event, is_sent: bool) -> None:
+def test_work_that_is_another_node_s_is_a_bug(job, event, is_sent):
     del event, is_sent
     with pytest.raises(AssertionError, match="NodeWork does not implement"):
         perform(NodeWork(), job)

@@ -4,7 +4,6 @@ import dataclasses
 import re
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -22,19 +21,19 @@ from p2pgan.overlay.mending import overlay_now
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.coordinator.settings import JoinSettings
 from p2pgan.protocol.links.charter import Charter
-from p2pgan.protocol.messages import Member, MemberState
+from p2pgan.protocol.messages import Member
 from p2pgan.protocol.settings import PRESETS
 from tests.node.seats import seat_of
 
 RING = generate("ring", 6, np.random.default_rng(0))
 
 
-def rows(gone: dict[str, MemberState], joined: dict[str, int]) -> list[Member]:
+def rows(gone, joined):
     base = [Member(node=node, state=gone.get(node, "alive")) for node in RING.nodes]
     return base + [Member(node=node, since=since) for node, since in joined.items()]
 
 
-def test_a_view_is_the_overlay_by_the_rule() -> None:
+def test_a_view_is_the_overlay_by_the_rule():
     view = Views(RING, mend=True).of(rows({"2": "dead", "4": "left"}, {"x": 1}))
     overlay = overlay_now(RING, [(1, "x")], {"2", "4"})
     assert view.neighbors == {node: {*overlay.neighbors(node)} for node in overlay.nodes}
@@ -43,23 +42,23 @@ def test_a_view_is_the_overlay_by_the_rule() -> None:
     assert 0 < view.spectral_gap < 1
 
 
-def test_who_is_suspected_is_still_there() -> None:
+def test_who_is_suspected_is_still_there():
     views = Views(RING, mend=True)
     assert views.of(rows({"2": "suspect"}, {})) is views.of(rows({}, {}))
 
 
-def test_without_mending_an_edge_that_goes_is_gone() -> None:
+def test_without_mending_an_edge_that_goes_is_gone():
     view = Views(RING, mend=False).of(rows({"2": "dead"}, {}))
     assert (view.neighbors["1"], view.edges) == ({"0"}, 4)
 
 
-def test_a_gap_that_would_take_long_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_gap_that_would_take_long_is_left_out(monkeypatch):
     monkeypatch.setattr(around, "GAP_NODES_MAX", 5)
     assert Views(RING, mend=True).of(rows({}, {})).spectral_gap is None
     assert Views(RING, mend=True).of(rows({"0": "dead"}, {})).spectral_gap is not None
 
 
-def test_presets_and_what_is_set_beside_them() -> None:
+def test_presets_and_what_is_set_beside_them():
     assert timing_of(MembershipConfig(), "off") is None
     assert timing_of(MembershipConfig(preset="off"), "lan") is None
     assert timing_of(MembershipConfig(), "local") == PRESETS["local"]
@@ -67,22 +66,20 @@ def test_presets_and_what_is_set_beside_them() -> None:
     assert timing == dataclasses.replace(PRESETS["wan"], probe_s=9.0)
 
 
-def company(**changes: Any) -> KnownMembers:
+def company(**changes):
     star = RING.with_hub("coordinator")
     star = star.with_addresses({node: f"tcp://{node}.test:5550" for node in star.nodes})
     return KnownMembers(**{"base": star, "config": "seed = 1", **changes})
 
 
-def arrivals(tmp_path: Path, known: KnownMembers | None, **settings: Any) -> JoinSettings | str:
-    usual: dict[str, Any] = {"algorithm": "fl-gan", "nodes": 6, "device": "cpu"}
+def arrivals(tmp_path, known, **settings):
+    usual = {"algorithm": "fl-gan", "nodes": 6, "device": "cpu"}
     experiment = prepare(RunConfig(**usual | settings), tmp_path)
     return around.arrivals_of(experiment, seat_of("coordinator", tmp_path), known)
 
 
 @pytest.mark.parametrize(("algorithm", "are_told"), [("fl-gan", False), ("md-gan", True)])
-def test_workers_may_come_and_are_told_what_run_it_is(
-    tmp_path: Path, algorithm: str, are_told: bool
-) -> None:
+def test_workers_may_come_and_are_told_what_run_it_is(tmp_path, algorithm, are_told):
     found = arrivals(tmp_path, company(), algorithm=algorithm)
     assert isinstance(found, JoinSettings)
     assert [row.node for row in found.workers] == [*RING.nodes]
@@ -107,9 +104,7 @@ def test_workers_may_come_and_are_told_what_run_it_is(
         ),
     ],
 )
-def test_where_nobody_may_come_there_is_a_reason(
-    tmp_path: Path, settings: dict[str, Any], why: str
-) -> None:
+def test_where_nobody_may_come_there_is_a_reason(tmp_path, settings, why):
     found = arrivals(tmp_path, company(), **settings)
     assert isinstance(found, str)
     assert re.search(why, found)

@@ -1,7 +1,6 @@
 """Which runs have partial views, and what their nodes begin with."""
 
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -25,12 +24,12 @@ LARGE = TABLE_NODES_MAX + 1
 PARTIAL = {"membership.views": "partial"}
 
 
-def plan_of(nodes: int, changes: dict[str, Any]):
+def plan_of(nodes, changes):
     tables = merge({"nodes": nodes, "overlay": "ring"}, *map(nested, changes, changes.values()))
     return stand_in(config_from(tables, at="test"))
 
 
-def settings_of(nodes: int, changes: dict[str, Any]):
+def settings_of(nodes, changes):
     plan = plan_of(nodes, changes)
     base = plan.overlay.with_addresses(addresses_of(plan.nodes))
     known = KnownMembers(base=base, config=told_settings(plan.config))
@@ -38,14 +37,14 @@ def settings_of(nodes: int, changes: dict[str, Any]):
     return machine_inputs(plan, base, place, known).settings
 
 
-def test_auto_takes_partial_views_for_large_runs_that_need_no_table() -> None:
+def test_auto_takes_partial_views_for_large_runs_that_need_no_table():
     assert has_partial_views(plan_of(LARGE, {}))
     assert not has_partial_views(plan_of(TABLE_NODES_MAX, {}))
     assert not has_partial_views(plan_of(LARGE, {"final": "average"}))
     assert not has_partial_views(plan_of(LARGE, {"membership.views": "table"}))
 
 
-def test_a_large_stored_run_keeps_its_table() -> None:
+def test_a_large_stored_run_keeps_its_table():
     stored = {"nodes": LARGE, "membership": {"preset": "lan"}}
     assert current({**stored, "run": {}})["membership"] == {"preset": "lan", "views": "table"}
 
@@ -63,23 +62,23 @@ def test_a_large_stored_run_keeps_its_table() -> None:
         ("membership.rumor_s", 2.0),
     ],
 )
-def test_what_needs_a_table_is_refused(key: str, value: Any) -> None:
+def test_what_needs_a_table_is_refused(key, value):
     with pytest.raises(ConfigError, match=r"membership\.(views|active)"):
         has_partial_views(plan_of(8, {**PARTIAL, key: value}))
 
 
-def test_a_hub_begins_with_as_many_neighbors_as_fit() -> None:
+def test_a_hub_begins_with_as_many_neighbors_as_fit():
     assert len(settings_of(20, {**PARTIAL, "overlay": "star"}).neighbors) == 5
 
 
-def test_a_charter_lists_few_members_and_makes_a_newcomer_agree() -> None:
+def test_a_charter_lists_few_members_and_makes_a_newcomer_agree():
     around = settings_of(LARGE, {}).around
     charter = msgspec.msgpack.decode(around.charter(around.membership.members), type=Charter)
     assert len(joining.grown(joining.newcomer(charter, "new")).nodes) == INVITED + 1
     assert joining.settings_of(charter)["membership"] == {"views": "partial"}
 
 
-def test_ids_and_addresses_that_a_shell_would_refuse_are_invalid() -> None:
+def test_ids_and_addresses_that_a_shell_would_refuse_are_invalid():
     is_valid = settings_of(4, PARTIAL).around.views.is_valid
     assert is_valid(Contact(node="a", address="tcp://10.0.0.1:5550"))
     assert not is_valid(Contact(node="../a", address="tcp://10.0.0.1:5550"))
@@ -87,7 +86,7 @@ def test_ids_and_addresses_that_a_shell_would_refuse_are_invalid() -> None:
     assert not is_valid(Contact(node="a", address=""))
 
 
-def test_a_table_and_partial_views_refuse_each_other() -> None:
+def test_a_table_and_partial_views_refuse_each_other():
     table, views = (settings_of(4, changes).identity for changes in ({}, PARTIAL))
     assert table.architecture == plan_of(4, {}).architecture
     for us, them in ((table, views), (views, table)):
@@ -96,7 +95,7 @@ def test_a_table_and_partial_views_refuse_each_other() -> None:
         assert "`membership.views` is `" in refusal.text
 
 
-def test_the_nodes_of_a_last_step_share_one_adjacency() -> None:
+def test_the_nodes_of_a_last_step_share_one_adjacency():
     plan = plan_of(4, {"final": "average"})
     places = (NodePlace(node=node, run="run", checkpoint=Path(), boot="boot") for node in "01")
     one, other = (machine_inputs(plan, plan.overlay, at).settings.last_step for at in places)
@@ -104,18 +103,18 @@ def test_the_nodes_of_a_last_step_share_one_adjacency() -> None:
     assert one.around["0"] == {"1", "3"}
 
 
-def test_virtual_time_forgets_closed_connections_only_with_partial_views() -> None:
+def test_virtual_time_forgets_closed_connections_only_with_partial_views():
     plans = [plan_of(4, changes) for changes in (PARTIAL, {"membership.preset": "lan"})]
     assert [physics_of(plan, plan.overlay).forgets for plan in plans] == [True, False]
 
 
-def test_the_size_of_a_view_is_refused_with_a_table() -> None:
+def test_the_size_of_a_view_is_refused_with_a_table():
     with pytest.raises(ConfigError, match=r"membership\.active"):
         has_partial_views(plan_of(8, {"membership.active": 8}))
 
 
 @pytest.mark.parametrize(("count", "told"), [(LARGE - 2, None), (LARGE - 1, {"views": "table"})])
-def test_a_newcomer_to_a_large_table_takes_the_table(count: int, told: Any) -> None:
+def test_a_newcomer_to_a_large_table_takes_the_table(count, told):
     members = tuple(Member(node=str(node)) for node in range(count))
     charter = Charter(run="run", config="", overlay="", members=members)
     assert joining.settings_of(charter).get("membership") == told

@@ -1,9 +1,7 @@
 """Machines that are told once more what they were told."""
 
-from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -16,47 +14,43 @@ from p2pgan.errors import CheckFailed, RecordError
 from p2pgan.node import roles
 from p2pgan.node.replay import Played, play, play_run, read
 from p2pgan.node.tape import LENGTH_BYTES, Tape, TapeHeader, TapeStep, tapes_of
-from p2pgan.protocol import events as ev
-from p2pgan.protocol import instructions as do
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual import roles as cast
 from p2pgan.sim.virtual.run import simulate
-
-Taped = Callable[..., RunDirectory]
 
 
 class Heard:
     """A machine whose tape is written, for a world that also wants to look into it."""
 
-    def __init__(self, machine: Any, tape: Tape) -> None:
+    def __init__(self, machine, tape):
         self._machine, self._through = machine, tape.through(machine)
 
-    def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
+    def handle(self, event, now):
         return self._through.handle(event, now)
 
-    def __getattr__(self, name: str) -> Any:
+    def __getattr__(self, name):
         return getattr(self._machine, name)
 
 
 @pytest.fixture
-def taped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Taped]:
+def taped(tmp_path, monkeypatch):
     """Runs a coordinator and its workers in virtual time, each with a tape as daemons have one."""
-    tapes: list[Tape] = []
+    tapes = []
 
-    def assemble(experiment: Any, overlay: Any, seat: Any) -> roles.NodeParts:
-        def birth() -> TapeHeader:
+    def assemble(experiment, overlay, seat):
+        def birth():
             return TapeHeader.of(experiment, overlay, seat, None)
 
         tape = Tape(seat.checkpoint.parent, birth, 10**8).__enter__()
         tapes.append(tape)
         part = roles.assemble(experiment, overlay, seat, None, tape.settings)
-        machine: Any = Heard(part.machine, tape)
+        machine = Heard(part.machine, tape)
         return replace(part, machine=machine)
 
     monkeypatch.setattr(cast, "assemble", assemble)
 
-    def run(made_up: dict[str, Any] | None = None, **settings: Any) -> RunDirectory:
-        defaults: dict[str, Any] = {
+    def run(made_up=None, **settings):
+        defaults = {
             "nodes": 3,
             "iterations": 12,
             "exchange_every": 3,
@@ -86,7 +80,7 @@ def taped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Taped]:
     ],
     ids=["fl-gan", "masked", "md-gan"],
 )
-def test_coordinators_and_workers_answer_the_same(taped: Taped, settings: dict[str, Any]) -> None:
+def test_coordinators_and_workers_answer_the_same(taped, settings):
     """Without an image, and without the numbers of a network."""
     directory = taped(**settings)
     played = list(play_run(directory))
@@ -98,7 +92,7 @@ def test_coordinators_and_workers_answer_the_same(taped: Taped, settings: dict[s
 
 
 @pytest.mark.slow
-def test_a_coordinator_that_was_started_again_has_a_second_tape(taped: Taped) -> None:
+def test_a_coordinator_that_was_started_again_has_a_second_tape(taped):
     directory = taped({"crash": 0.02, "restart_s": 0.2}, algorithm="fl-gan", iterations=60, seed=3)
     tapes = tapes_of(directory.checkpoint("coordinator").parent)
     assert len(tapes) > 1
@@ -109,14 +103,14 @@ def test_a_coordinator_that_was_started_again_has_a_second_tape(taped: Taped) ->
     assert [one.path for one in play_run(directory, "coordinator")] == tapes
 
 
-def written(path: Path, parts: list[Any]) -> Path:
+def written(path, parts):
     """A tape of these parts."""
     data = [msgspec.msgpack.encode(part) for part in parts]
     path.write_bytes(b"".join(len(part).to_bytes(LENGTH_BYTES) + part for part in data))
     return path
 
 
-def test_the_first_difference_is_shown_with_what_came_before(taped: Taped, tmp_path: Path) -> None:
+def test_the_first_difference_is_shown_with_what_came_before(taped, tmp_path):
     tape = taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape")
     birth, *steps = read(tape)
     number = next(n for n, step in enumerate(steps) if isinstance(step, TapeStep) and step.answers)
@@ -136,7 +130,7 @@ def test_the_first_difference_is_shown_with_what_came_before(taped: Taped, tmp_p
 
 @pytest.mark.slow
 @pytest.mark.parametrize("what", ["left out", "added", "asked", "not asked"])
-def test_nothing_may_be_missing(taped: Taped, tmp_path: Path, what: str) -> None:
+def test_nothing_may_be_missing(taped, tmp_path, what):
     """Neither an event, nor a question to the world."""
     tape = taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape")
     birth, *steps = read(tape)
@@ -156,9 +150,7 @@ def test_nothing_may_be_missing(taped: Taped, tmp_path: Path, what: str) -> None
         play(written(tmp_path / "tape", [birth, *steps]))
 
 
-def test_a_tape_that_was_cut_short_is_played_as_far_as_it_goes(
-    taped: Taped, tmp_path: Path
-) -> None:
+def test_a_tape_that_was_cut_short_is_played_as_far_as_it_goes(taped, tmp_path):
     """As when the node was killed."""
     tape = taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape")
     whole = play(tape)
@@ -167,13 +159,13 @@ def test_a_tape_that_was_cut_short_is_played_as_far_as_it_goes(
 
 
 @pytest.mark.parametrize("data", [b"", b"\0\0\0\1\xc1", b"\0\0\0\2\x91\xa0", b"no tape at all"])
-def test_what_is_no_tape_is_one_line(tmp_path: Path, data: bytes) -> None:
+def test_what_is_no_tape_is_one_line(tmp_path, data):
     (tmp_path / "tape").write_bytes(data)
     with pytest.raises(RecordError, match="the recording"):
         play(tmp_path / "tape")
 
 
-def test_a_tape_of_another_version_names_who_wrote_it(taped: Taped, tmp_path: Path) -> None:
+def test_a_tape_of_another_version_names_who_wrote_it(taped, tmp_path):
     birth, *_ = read(taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape"))
     assert isinstance(birth, TapeHeader)
     made_by = {"p2pgan": "9.9"}
@@ -182,12 +174,12 @@ def test_a_tape_of_another_version_names_who_wrote_it(taped: Taped, tmp_path: Pa
         play(written(tmp_path / "tape", [newer]))
 
 
-def test_without_a_tape_the_setting_is_named(tmp_path: Path) -> None:
+def test_without_a_tape_the_setting_is_named(tmp_path):
     with pytest.raises(RecordError, match=r"`--set daemon\.tape_mb=100`"):
         next(play_run(RunDirectory(tmp_path)))
 
 
-def test_what_was_played_is_told_in_a_line() -> None:
+def test_what_was_played_is_told_in_a_line():
     played = Played(Path("a/machine.tape"), "1", 1200, 3400, 2.5, "it is full")
     assert str(played) == (
         "node 1: 3,400 instructions are the same after 1,200 events in 2.5 s (machine.tape); "

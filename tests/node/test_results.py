@@ -3,7 +3,6 @@
 import dataclasses
 import math
 from datetime import UTC, datetime
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -16,12 +15,10 @@ from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.node.results import Simulated, consensus, epsilon_of, last_step, sum_up
 from p2pgan.node.saving import ledger_beside
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     Agreed,
-    Body,
     NodeStarted,
     NodeStopped,
     PeerJoined,
@@ -38,12 +35,12 @@ from p2pgan.views.summary import summarise
 
 
 @pytest.fixture(scope="module")
-def experiment(tmp_path_factory: pytest.TempPathFactory) -> LoadedPlan:
+def experiment(tmp_path_factory):
     config = RunConfig(nodes=2, iterations=40, device="cpu", score=ScoreConfig(samples=20))
     return prepare(config, tmp_path_factory.mktemp("data"))
 
 
-def log(directory: RunDirectory, node: str, *bodies: Body) -> None:
+def log(directory, node, *bodies):
     with RecordWriter(
         directory.node_events(node),
         "run",
@@ -55,18 +52,18 @@ def log(directory: RunDirectory, node: str, *bodies: Body) -> None:
             writer.write(body)
 
 
-def finished_round(round_: int, train_s: float, exchange_s: float | None) -> RoundFinished:
+def finished_round(round_, train_s, exchange_s):
     return RoundFinished(
         round=round_, iterations=20 * round_, train_s=train_s, exchange_s=exchange_s
     )
 
 
-def vector(peer: str, exchange: str) -> dict[str, object]:
+def vector(peer, exchange):
     return {"peer": peer, "round": 1, "nets": ["G"], "exchange": exchange, "bytes": 100}
 
 
 @pytest.fixture
-def directory(tmp_path: Path) -> RunDirectory:
+def directory(tmp_path):
     """Node 0 trained two rounds and sent two vectors, of which node 1 received one."""
     made = RunDirectory(tmp_path)
     made.run_toml.write_text("")
@@ -91,12 +88,12 @@ def directory(tmp_path: Path) -> RunDirectory:
     return made
 
 
-def test_nodes_work_side_by_side(directory: RunDirectory) -> None:
+def test_nodes_work_side_by_side(directory):
     busy_s = [node.busy_s for node in summarise(directory).nodes]
     assert busy_s == pytest.approx([3.5, 3.25])
 
 
-def test_the_summary_is_that_of_the_logs(experiment: LoadedPlan, directory: RunDirectory) -> None:
+def test_the_summary_is_that_of_the_logs(experiment, directory):
     summary = sum_up(experiment, directory, wall_s=9.0, interrupted=True)
     kinds = summary["traffic"].pop("kinds")
     assert summary["traffic"] == {"messages": 2, "bytes_total": 200, "bytes_per_node": 100.0}
@@ -115,9 +112,7 @@ def test_the_summary_is_that_of_the_logs(experiment: LoadedPlan, directory: RunD
     assert summary["quality"] is None, "nobody asked"
 
 
-def test_a_diverged_node_is_not_left_out_of_the_scores(
-    experiment: LoadedPlan, directory: RunDirectory
-) -> None:
+def test_a_diverged_node_is_not_left_out_of_the_scores(experiment, directory):
     """The mean of those that did not diverge would look like success; the simulator says NaN."""
     nan = float("nan")
     log(directory, "1", Scores(round=2, iterations=40, fid=nan, ms=nan, samples=20))
@@ -126,7 +121,7 @@ def test_a_diverged_node_is_not_left_out_of_the_scores(
     assert statistics["fid"]["samples"] == 20
 
 
-def test_the_quality_is_that_of_the_saved_networks(directory: RunDirectory) -> None:
+def test_the_quality_is_that_of_the_saved_networks(directory):
     """Of those who saved; nobody's if the run was interrupted."""
     score = ScoreConfig(samples=20, final_samples=30)
     experiment = prepare(
@@ -144,9 +139,7 @@ def test_the_quality_is_that_of_the_saved_networks(directory: RunDirectory) -> N
     assert sum_up(experiment, directory, wall_s=9.0, interrupted=True)["quality"] is None
 
 
-def test_consensus_is_that_of_the_saved_networks(
-    experiment: LoadedPlan, directory: RunDirectory
-) -> None:
+def test_consensus_is_that_of_the_saved_networks(experiment, directory):
     sizes = {net: experiment.model.networks[net].size for net in NETS}
     for node, value in (("0", 1.0), ("1", 3.0)):
         assert consensus(experiment, directory) == {}
@@ -157,7 +150,7 @@ def test_consensus_is_that_of_the_saved_networks(
     assert consensus(experiment, directory) == expected
 
 
-def test_what_came_of_the_last_step(experiment: LoadedPlan, tmp_path: Path) -> None:
+def test_what_came_of_the_last_step(experiment, tmp_path):
     """Two of three agree; who never took it counts in what was before only."""
     made = RunDirectory(tmp_path)
     made.run_toml.write_text("")
@@ -180,9 +173,7 @@ def test_what_came_of_the_last_step(experiment: LoadedPlan, tmp_path: Path) -> N
     assert last_step(experiment, made, 2) is None
 
 
-def test_of_two_pairs_that_as_many_hold_the_first_nodes_is_told(
-    experiment: LoadedPlan, tmp_path: Path
-) -> None:
+def test_of_two_pairs_that_as_many_hold_the_first_nodes_is_told(experiment, tmp_path):
     """As in lockstep, whoever wrote first."""
     made = RunDirectory(tmp_path)
     made.run_toml.write_text("")
@@ -195,14 +186,12 @@ def test_of_two_pairs_that_as_many_hold_the_first_nodes_is_told(
     assert (step.agreed, step.origin) == (1, "0")
 
 
-def test_a_last_step_that_nobody_ended_is_none(
-    experiment: LoadedPlan, directory: RunDirectory
-) -> None:
+def test_a_last_step_that_nobody_ended_is_none(experiment, directory):
     config = msgspec.structs.replace(experiment.config, final="agree")
     assert last_step(dataclasses.replace(experiment, config=config), directory, 2) is None
 
 
-def test_discriminators_may_be_of_another_model_than_the_generator(tmp_path: Path) -> None:
+def test_discriminators_may_be_of_another_model_than_the_generator(tmp_path):
     """As with one other model in `md.models`."""
     md = SplitConfig(models=("mlp-digits",))
     config = RunConfig(algorithm="md-gan", nodes=2, iterations=40, device="cpu", md=md)

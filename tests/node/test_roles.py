@@ -2,7 +2,6 @@
 
 from pathlib import Path
 from types import NoneType
-from typing import Any
 
 import msgspec
 import pytest
@@ -17,13 +16,12 @@ from p2pgan.mixing.averaging import Averaging, SumWeights
 from p2pgan.mixing.coordinator import first_places, moved
 from p2pgan.node.machine_inputs import KnownMembers, neighbors_of
 from p2pgan.node.roles import (
-    NodeParts,
     assemble,
     check_algorithm,
     machine_inputs,
     whole_overlay,
 )
-from p2pgan.node.saving import NodePlace, Resumption, SealedState, WorkState
+from p2pgan.node.saving import Resumption, SealedState, WorkState
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
@@ -36,18 +34,17 @@ from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator, FlGanWorker
 from p2pgan.protocol.coordinator.md_gan import MdGanCoordinator
 from p2pgan.protocol.coordinator.md_gan_worker import MdGanWorker
 from p2pgan.protocol.gossip.peer import PeerMachine
-from p2pgan.protocol.settings import PeerSettings
 from tests.node.seats import seat_of
 from tests.sim.lockstep.untrained import small_plan
 
 WORKERS = tuple("0123")
 
 
-def experiment_of(tmp_path: Path, algorithm: str, **changes: Any) -> LoadedPlan:
+def experiment_of(tmp_path, algorithm, **changes):
     return prepare(RunConfig(algorithm=algorithm, nodes=4, device="cpu", **changes), tmp_path)
 
 
-def part(experiment: LoadedPlan, node: str, resumption: Resumption | None = None) -> NodeParts:
+def part(experiment, node, resumption=None):
     overlay = experiment.overlay
     if experiment.algorithm.has_coordinator:
         overlay = overlay.with_hub("coordinator")
@@ -55,7 +52,7 @@ def part(experiment: LoadedPlan, node: str, resumption: Resumption | None = None
     return assemble(experiment, overlay, seat_of(node, path, resumption))
 
 
-def settings_of(experiment: LoadedPlan, seat: NodePlace) -> PeerSettings:
+def settings_of(experiment, seat):
     return machine_inputs(experiment, experiment.overlay, seat).settings
 
 
@@ -69,9 +66,7 @@ def settings_of(experiment: LoadedPlan, seat: NodePlace) -> PeerSettings:
         ("md-gan", "coordinator", MdGanCoordinator, GeneratorWork),
     ],
 )
-def test_every_node_has_its_machine_and_its_work(
-    tmp_path: Path, algorithm: str, node: str, machine: type, work: type
-) -> None:
+def test_every_node_has_its_machine_and_its_work(tmp_path, algorithm, node, machine, work):
     made = part(experiment_of(tmp_path, algorithm), node)
     assert type(made.machine) is machine
     assert type(made.make_work()) is work
@@ -88,9 +83,7 @@ def test_every_node_has_its_machine_and_its_work(
         ("ad-psgd", "pair", NoneType),
     ],
 )
-def test_a_peer_exchanges_as_its_algorithm_says(
-    tmp_path: Path, algorithm: str, exchange: str, weighting: type
-) -> None:
+def test_a_peer_exchanges_as_its_algorithm_says(tmp_path, algorithm, exchange, weighting):
     """Every node has weights of its own."""
     experiment = experiment_of(tmp_path, algorithm)
     made = [settings_of(experiment, seat_of(node, tmp_path)) for node in "01"]
@@ -111,16 +104,14 @@ def test_a_peer_exchanges_as_its_algorithm_says(
         ("md-gan", {}, "coordinator", WORKERS),
     ],
 )
-def test_workers_of_md_gan_know_each_other(
-    tmp_path: Path, algorithm: str, md: dict[str, Any], node: str, neighbors: tuple[str, ...]
-) -> None:
+def test_workers_of_md_gan_know_each_other(tmp_path, algorithm, md, node, neighbors):
     """Discriminators travel: at the end of rounds, or as copies for who comes late."""
     experiment = experiment_of(tmp_path, algorithm, md=SplitConfig(**md))
     assert neighbors_of(experiment, experiment.overlay, node) == neighbors
     assert part(experiment, node).neighbors == neighbors
 
 
-def test_the_first_model_is_there_before_any_work(tmp_path: Path) -> None:
+def test_the_first_model_is_there_before_any_work(tmp_path):
     experiment = experiment_of(tmp_path, "fl-gan")
     made = part(experiment, "coordinator")
     assert {net: len(data) for net, data in made.snapshot.items()} == {
@@ -128,13 +119,13 @@ def test_the_first_model_is_there_before_any_work(tmp_path: Path) -> None:
     }
 
 
-def rule_of(made: NodeParts) -> Any:
+def rule_of(made):
     machine = made.machine
     assert isinstance(machine, CoordinatorMachine)
     return machine._settings.rule
 
 
-def test_places_and_moves_are_those_of_the_simulator(tmp_path: Path) -> None:
+def test_places_and_moves_are_those_of_the_simulator(tmp_path):
     """From the same stream, in the same order."""
     experiment = experiment_of(tmp_path, "md-gan", md=SplitConfig(discriminators=3))
     rng = Parties(experiment).draws()
@@ -146,7 +137,7 @@ def test_places_and_moves_are_those_of_the_simulator(tmp_path: Path) -> None:
     assert rule.moved(second, WORKERS) == moved(second, WORKERS, rng)
 
 
-def test_more_are_asked_than_make_a_round(tmp_path: Path) -> None:
+def test_more_are_asked_than_make_a_round(tmp_path):
     fl = FederatedConfig(fraction=0.5, over_selection=1.5)
     rule = rule_of(part(experiment_of(tmp_path, "fl-gan", fl=fl), "coordinator"))
     chosen, needed = rule.select(WORKERS, 1)
@@ -155,7 +146,7 @@ def test_more_are_asked_than_make_a_round(tmp_path: Path) -> None:
     assert rule.select(("2",), 2) == (["2"], 1)
 
 
-def test_a_coordinator_draws_on_where_it_was_saved(tmp_path: Path) -> None:
+def test_a_coordinator_draws_on_where_it_was_saved(tmp_path):
     experiment = experiment_of(tmp_path, "md-gan")
     made = part(experiment, "coordinator")
     rule = rule_of(made)
@@ -173,7 +164,7 @@ def test_a_coordinator_draws_on_where_it_was_saved(tmp_path: Path) -> None:
         assert again.moved(first, WORKERS) == rule.moved(first, WORKERS)
 
 
-def test_no_daemon_is_lost_on_schedule(tmp_path: Path) -> None:
+def test_no_daemon_is_lost_on_schedule(tmp_path):
     coordinator = CoordinatorConfig(lose_every=20)
     experiment = experiment_of(tmp_path, "md-gan", iterations=40, coordinator=coordinator)
     with pytest.raises(ConfigError, match=r"at coordinator\.lose_every"):
@@ -181,7 +172,7 @@ def test_no_daemon_is_lost_on_schedule(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_coordinator_has_no_discriminator_to_try(tmp_path: Path, algorithm: str) -> None:
+def test_a_coordinator_has_no_discriminator_to_try(tmp_path, algorithm):
     score = ScoreConfig(discriminators=True)
     check_algorithm(experiment_of(tmp_path, "gossip", score=score))
     with pytest.raises(ConfigError, match=r"at score\.discriminators"):
@@ -189,13 +180,13 @@ def test_a_coordinator_has_no_discriminator_to_try(tmp_path: Path, algorithm: st
 
 
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_with_a_coordinator_there_is_no_last_step(tmp_path: Path, algorithm: str) -> None:
+def test_with_a_coordinator_there_is_no_last_step(tmp_path, algorithm):
     check_algorithm(experiment_of(tmp_path, algorithm))
     with pytest.raises(ConfigError, match="at --final"):
         check_algorithm(experiment_of(tmp_path, algorithm, final="agree"))
 
 
-def test_pushes_keep_no_sums(tmp_path: Path) -> None:
+def test_pushes_keep_no_sums(tmp_path):
     train = TrainConfig(tracking=True)
     for algorithm in ("ad-psgd", "fl-gan", "standalone"):
         check_algorithm(experiment_of(tmp_path, algorithm, train=train))
@@ -203,14 +194,14 @@ def test_pushes_keep_no_sums(tmp_path: Path) -> None:
         check_algorithm(experiment_of(tmp_path, "gossip", train=train))
 
 
-def test_workers_cannot_aim_at_what_they_do_not_know(tmp_path: Path) -> None:
+def test_workers_cannot_aim_at_what_they_do_not_know(tmp_path):
     attack = AttackConfig(kind="little")
     check_algorithm(experiment_of(tmp_path, "gossip", attack=attack))
     with pytest.raises(ConfigError, match=r"attack\.kind"):
         check_algorithm(experiment_of(tmp_path, "fl-gan", attack=attack))
 
 
-def test_a_permutation_needs_everybody_at_once(tmp_path: Path) -> None:
+def test_a_permutation_needs_everybody_at_once(tmp_path):
     with pytest.raises(ConfigError, match="permutation"):
         check_algorithm(
             experiment_of(tmp_path, "gossip", exchange=ExchangeConfig(draw="permutation"))
@@ -220,20 +211,20 @@ def test_a_permutation_needs_everybody_at_once(tmp_path: Path) -> None:
 # -- the overlay with everybody in it --------------------------------------------------------------
 
 
-def test_without_a_coordinator_the_overlay_is_whole(tmp_path: Path) -> None:
+def test_without_a_coordinator_the_overlay_is_whole(tmp_path):
     experiment = experiment_of(tmp_path, "gossip", overlay="ring")
     assert whole_overlay(experiment) is experiment.overlay
 
 
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_coordinator_is_in_the_middle_of_a_star(tmp_path: Path, algorithm: str) -> None:
+def test_a_coordinator_is_in_the_middle_of_a_star(tmp_path, algorithm):
     overlay = whole_overlay(experiment_of(tmp_path, algorithm))
     assert overlay.nodes == ("coordinator", *WORKERS)
     assert set(overlay.neighbors("coordinator")) == set(WORKERS)
     assert overlay.address("coordinator") is None
 
 
-def test_the_coordinator_s_address_and_key_are_those_of_the_overlay_s_file(tmp_path: Path) -> None:
+def test_the_coordinator_s_address_and_key_are_those_of_the_overlay_s_file(tmp_path):
     key = "rq:rM>}U?@Lns47E1%kR.o@n%FcmmsL/@{H8]yf7"  # of ZeroMQ's documentation
     star = experiment_of(tmp_path, "gossip").overlay.with_hub("coordinator", {"public_key": key})
     addresses = {node: f"tcp://127.0.0.1:{5550 + i}" for i, node in enumerate(star.nodes)}
@@ -244,7 +235,7 @@ def test_the_coordinator_s_address_and_key_are_those_of_the_overlay_s_file(tmp_p
     assert overlay.public_keys == {"coordinator": key}
 
 
-def resumed_from(sealed: bytes) -> Resumption:
+def resumed_from(sealed):
     return Resumption(
         path=Path("c"),
         checkpoint=Checkpoint(vectors={}, run="run", node="0", iterations=1),
@@ -294,7 +285,7 @@ def test_a_worker_that_joins_knows_only_the_coordinator_and_says_if_it_was_there
     assert found == [(4, False), (1, False), (1, True)]
 
 
-def settings_with(assignments: str) -> PeerSettings:
+def settings_with(assignments):
     """Returns the settings of node 1 in a small gossip run."""
     plan, seat = small_plan(assignments), seat_of("1", Path())
     return machine_inputs(plan, plan.overlay, seat).settings
@@ -359,13 +350,13 @@ def test_a_peer_with_partial_views_never_switches_to_sending_changes(setting, ma
 
 
 @pytest.mark.usefixtures("pretrained")
-def test_only_a_joint_model_adapts_to_its_links() -> None:
+def test_only_a_joint_model_adapts_to_its_links():
     joint = "model=joint-8-gray score.scorer=random"
     assert settings_with(joint).is_paced
     assert not settings_with("").is_paced
 
 
-def test_a_node_is_told_the_iterations_of_the_run_that_it_continues(monkeypatch) -> None:
+def test_a_node_is_told_the_iterations_of_the_run_that_it_continues(monkeypatch):
     assert settings_with("").earlier_iterations == 0
     monkeypatch.setattr(LoadedPlan, "earlier_iterations", 640)
     assert settings_with("").earlier_iterations == 640

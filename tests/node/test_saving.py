@@ -14,12 +14,12 @@ from tests.node.seats import seat_of
 MODEL = stand_in_model()
 
 
-def checkpoint(value: float) -> Checkpoint:
+def checkpoint(value):
     vectors = {net: torch.full((MODEL.networks[net].size,), value) for net in MODEL.networks}
     return Checkpoint(vectors=vectors, run="run", node="a", iterations=3)
 
 
-def test_what_is_saved_can_be_loaded(tmp_path: Path) -> None:
+def test_what_is_saved_can_be_loaded(tmp_path):
     seat = seat_of("a", tmp_path / "nodes" / "a" / "checkpoint.safetensors")
     assert seat.save(checkpoint(1.0), MODEL) == seat.checkpoint
     seat.save(checkpoint(2.0), MODEL)
@@ -33,15 +33,15 @@ def test_what_is_saved_can_be_loaded(tmp_path: Path) -> None:
     ]
 
 
-def test_whoever_writes_gets_the_bytes() -> None:
-    written: dict[Path, bytes] = {}
+def test_whoever_writes_gets_the_bytes():
+    written = {}
     path = Path("somewhere")
     seat = NodePlace(node="a", run="run", checkpoint=path, boot="b", write=written.__setitem__)
     seat.save(checkpoint(1.0), MODEL)
     assert written == {path: encode(checkpoint(1.0), MODEL)}
 
 
-def test_a_disk_that_refuses_is_one_line_and_the_old_file_stays(tmp_path: Path) -> None:
+def test_a_disk_that_refuses_is_one_line_and_the_old_file_stays(tmp_path):
     path = tmp_path / "file"
     path.write_bytes(b"")
     with pytest.raises(CheckpointError) as caught:

@@ -15,7 +15,6 @@ from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.node.saving import AHEAD, Ledger, NodePlace, ledger_beside, ledger_of
 from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.plan.guarantee import read_ledger
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Scores
@@ -23,16 +22,16 @@ from p2pgan.sim.virtual.run import simulate
 
 
 @pytest.fixture(scope="module")
-def experiment() -> LoadedPlan:
+def experiment():
     config = RunConfig(nodes=2, iterations=10_000, privacy=PrivacyConfig(noise=1.0), device="cpu")
     return prepare(config, Path())
 
 
-def steps(path: Path) -> int:
+def steps(path):
     return sum(part.steps for part in read_ledger(path))
 
 
-def test_steps_are_booked_before_they_are_made(experiment: LoadedPlan, tmp_path: Path) -> None:
+def test_steps_are_booked_before_they_are_made(experiment, tmp_path):
     path = tmp_path / "node" / "privacy.json"
     ledger = Ledger(experiment, "0", path)
     for _ in range(AHEAD + 2):
@@ -41,7 +40,7 @@ def test_steps_are_booked_before_they_are_made(experiment: LoadedPlan, tmp_path:
     assert ledger.epsilon == experiment.epsilon(AHEAD + 2, "0")
 
 
-def test_who_saves_pays_for_what_was_used(experiment: LoadedPlan, tmp_path: Path) -> None:
+def test_who_saves_pays_for_what_was_used(experiment, tmp_path):
     path = tmp_path / "privacy.json"
     ledger = Ledger(experiment, "0", path)
     ledger.spend(30)
@@ -53,7 +52,7 @@ def test_who_saves_pays_for_what_was_used(experiment: LoadedPlan, tmp_path: Path
     assert steps(path) == 40
 
 
-def test_who_was_killed_pays_for_what_may_have_been(experiment: LoadedPlan, tmp_path: Path) -> None:
+def test_who_was_killed_pays_for_what_may_have_been(experiment, tmp_path):
     path = tmp_path / "privacy.json"
     Ledger(experiment, "0", path).spend(30)
     again = Ledger(experiment, "0", path)
@@ -63,9 +62,7 @@ def test_who_was_killed_pays_for_what_may_have_been(experiment: LoadedPlan, tmp_
     assert steps(path) == 35 + AHEAD
 
 
-def test_a_ledger_that_cannot_be_read_stops_the_node(
-    experiment: LoadedPlan, tmp_path: Path
-) -> None:
+def test_a_ledger_that_cannot_be_read_stops_the_node(experiment, tmp_path):
     path = ledger_beside(tmp_path / "checkpoint.safetensors")
     path.write_text("[{")
     with pytest.raises(CheckpointError, match=r"privacy\.json"):
@@ -74,7 +71,7 @@ def test_a_ledger_that_cannot_be_read_stops_the_node(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["gossip", "fl-gan", "md-gan"])
-def test_nodes_at_their_own_pace_keep_ledgers(algorithm: str, tmp_path: Path) -> None:
+def test_nodes_at_their_own_pace_keep_ledgers(algorithm, tmp_path):
     """What daemons do, in virtual time: the summary has what the ledgers say."""
     config = RunConfig(
         algorithm=algorithm,
@@ -97,7 +94,7 @@ def test_nodes_at_their_own_pace_keep_ledgers(algorithm: str, tmp_path: Path) ->
     assert all(body.epsilon is not None for body in scored)
 
 
-def test_without_privacy_there_is_none(tmp_path: Path) -> None:
+def test_without_privacy_there_is_none(tmp_path):
     plain = prepare(RunConfig(nodes=2, device="cpu"), Path())
     assert ledger_of(plain, "0", tmp_path / "checkpoint.safetensors") is None
 

@@ -1,7 +1,5 @@
 """What a coordinator goes on from."""
 
-from pathlib import Path
-
 import numpy as np
 import pytest
 
@@ -21,7 +19,7 @@ from p2pgan.seeds import stream
 DIGITS = model("mlp-digits")
 
 
-def saved(path: Path, state: bytes) -> Path:
+def saved(path, state):
     vector = DIGITS.generator.initial_vector(np.random.default_rng(0), "he")
     kept = {"G.moments": vector[:3].clone()}
     checkpoint = Checkpoint(
@@ -31,7 +29,7 @@ def saved(path: Path, state: bytes) -> Path:
     return path
 
 
-def test_what_was_kept_comes_back(tmp_path: Path) -> None:
+def test_what_was_kept_comes_back(tmp_path):
     sealed = SealedState(machine=b"\x00\xff", draws=("a", "b"))
     state = WorkState(sealed=sealed.encode(), streams=("c",), steps=5, rounds=2).encode()
     found = Resumption.read(saved(tmp_path / "c", state), DIGITS)
@@ -42,12 +40,12 @@ def test_what_was_kept_comes_back(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("state", [b"", b"garbage", WorkState(sealed=b"x").encode()])
-def test_nobody_goes_on_from_a_checkpoint_without_a_state(tmp_path: Path, state: bytes) -> None:
+def test_nobody_goes_on_from_a_checkpoint_without_a_state(tmp_path, state):
     with pytest.raises(CheckpointError, match="no training state"):
         Resumption.read(saved(tmp_path / "c", state), DIGITS)
 
 
-def test_the_newest_that_can_be_read_is_taken(tmp_path: Path) -> None:
+def test_the_newest_that_can_be_read_is_taken(tmp_path):
     path = tmp_path / "checkpoint.safetensors"
     previous = previous_of(path)
     assert previous.name == "checkpoint.previous.safetensors"
@@ -74,7 +72,7 @@ def test_the_newest_that_can_be_read_is_taken(tmp_path: Path) -> None:
         Resumption.newest(path, DIGITS)
 
 
-def test_streams_go_on_where_they_stood() -> None:
+def test_streams_go_on_where_they_stood():
     streams = [stream(0, node, "latents") for node in "ab"]
     for number, generator in enumerate(streams):
         generator.standard_normal(5 + number, np.float32)
@@ -88,6 +86,6 @@ def test_streams_go_on_where_they_stood() -> None:
 
 
 @pytest.mark.parametrize("kept", [("1 2",), ("x y z w",), (), ("1 1 0 0", "1 1 0 0")])
-def test_positions_that_make_no_sense_are_refused(kept: tuple[str, ...]) -> None:
+def test_positions_that_make_no_sense_are_refused(kept):
     with pytest.raises(CheckpointError, match=r"random generator.* - at checkpoint"):
         set_positions([stream(0, "a", "latents")], kept)

@@ -2,7 +2,6 @@
 
 import errno
 from pathlib import Path
-from typing import Any
 
 import pytest
 import torch
@@ -12,21 +11,20 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import SamplesConfig
 from p2pgan.errors import ConfigError
 from p2pgan.node.saving import save_samples
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 
 
-def experiment_of(tmp_path: Path, **settings: Any) -> LoadedPlan:
-    defaults: dict[str, Any] = {"nodes": 3, "iterations": 20, "device": "cpu"}
+def experiment_of(tmp_path, **settings):
+    defaults = {"nodes": 3, "iterations": 20, "device": "cpu"}
     return prepare(RunConfig(**defaults | settings), tmp_path)
 
 
-def size_of(path: str) -> tuple[int, int]:
+def size_of(path):
     with Image.open(path) as image:
         return image.size
 
 
-def test_the_noise_is_the_same_every_time_and_for_all(tmp_path: Path) -> None:
+def test_the_noise_is_the_same_every_time_and_for_all(tmp_path):
     """So that a row of files shows the generator, and nodes that agree make the same images."""
     experiment = experiment_of(tmp_path)
     first_P = experiment.first_vectors["G"]
@@ -39,7 +37,7 @@ def test_the_noise_is_the_same_every_time_and_for_all(tmp_path: Path) -> None:
     assert size_of(saved.path) == (64, 8)
 
 
-def test_networks_that_changed_without_training_have_a_file_of_their_own(tmp_path: Path) -> None:
+def test_networks_that_changed_without_training_have_a_file_of_their_own(tmp_path):
     """As in the last step, where nodes only average."""
     experiment = experiment_of(tmp_path)
     vectors = [factor * experiment.first_vectors["G"] for factor in (1, 2, 2, 3)]
@@ -48,7 +46,7 @@ def test_networks_that_changed_without_training_have_a_file_of_their_own(tmp_pat
     assert names == ["20.png", "20-2.png", "20-2.png", "20-3.png"]
 
 
-def test_many_images_stand_in_rows(tmp_path: Path) -> None:
+def test_many_images_stand_in_rows(tmp_path):
     experiment = experiment_of(tmp_path, samples=SamplesConfig(images=11))
     saved = save_samples(experiment, "0", experiment.first_vectors["G"], tmp_path, 20)
     assert saved is not None
@@ -59,21 +57,21 @@ def test_many_images_stand_in_rows(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("images", "nodes", "saving"), [(8, 10, "012"), (8, 2, "02"), (8, 0, ""), (0, 10, "")]
 )
-def test_who_saves_and_whether(tmp_path: Path, images: int, nodes: int, saving: str) -> None:
+def test_who_saves_and_whether(tmp_path, images, nodes, saving):
     experiment = experiment_of(tmp_path, samples=SamplesConfig(images=images, nodes=nodes))
     vector_P = experiment.first_vectors["G"]
     found = [node for node in "012" if save_samples(experiment, node, vector_P, tmp_path, 20)]
     assert "".join(found) == saving
 
 
-def test_a_disk_that_refuses_costs_a_picture_and_nothing_else(tmp_path: Path) -> None:
+def test_a_disk_that_refuses_costs_a_picture_and_nothing_else(tmp_path):
     (tmp_path / "samples").write_text("no folder")
     experiment = experiment_of(tmp_path)
     vector_P = experiment.first_vectors["G"]
     assert save_samples(experiment, "0", vector_P, tmp_path, 20) is None
 
 
-def test_saving_disturbs_nothing(tmp_path: Path) -> None:
+def test_saving_disturbs_nothing(tmp_path):
     experiment = experiment_of(tmp_path)
     vector_P = experiment.first_vectors["G"].clone()
     before = torch.random.get_rng_state()
@@ -82,13 +80,13 @@ def test_saving_disturbs_nothing(tmp_path: Path) -> None:
     assert torch.equal(torch.random.get_rng_state(), before)
 
 
-def test_too_many_images_are_refused() -> None:
+def test_too_many_images_are_refused():
     with pytest.raises(ConfigError, match=r"0 to 1,000, got `1001` - at samples\.images"):
         SamplesConfig(images=1001)
 
 
-def test_a_full_disk_leaves_no_broken_picture(tmp_path: Path, monkeypatch) -> None:
-    def write_nothing(path: Path, _data: bytes) -> None:
+def test_a_full_disk_leaves_no_broken_picture(tmp_path, monkeypatch):
+    def write_nothing(path, _data):
         path.touch()
         raise OSError(errno.ENOSPC, "No space left on device")
 

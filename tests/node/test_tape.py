@@ -3,7 +3,6 @@
 import threading
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 from unittest.mock import Mock
 
 import msgspec
@@ -48,17 +47,17 @@ class Machine:
 
     error: Exception | None = None
 
-    def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
+    def handle(self, event, now):
         if self.error is not None:
             raise self.error
         return [do.Close(reason=f"{now}")]
 
 
-def step(name: str = "x") -> TapeStep:
+def step(name="x"):
     return TapeStep(now=1.0, event=["TimerFired", name], asked=[], answers=[])
 
 
-def test_all_that_passes_is_written(tmp_path: Path) -> None:
+def test_all_that_passes_is_written(tmp_path):
     machine = Machine()
     with Tape(tmp_path / "a", lambda: BIRTH, 10_000) as tape:
         heard = tape.through(machine)
@@ -66,7 +65,7 @@ def test_all_that_passes_is_written(tmp_path: Path) -> None:
         machine.error = LocalProtocolError(expected="a", got="b", at="c")
         with pytest.raises(LocalProtocolError):
             heard.handle(EVENT, 2.0)
-    told: dict[str, Any] = {"event": ["TimerFired", "probe"], "asked": []}
+    told = {"event": ["TimerFired", "probe"], "asked": []}
     error = "LocalProtocolError: expected a, got b - at c"
     assert list(read(tmp_path / "a" / "machine.tape")) == [
         BIRTH,
@@ -76,7 +75,7 @@ def test_all_that_passes_is_written(tmp_path: Path) -> None:
     assert tape.problem == ""
 
 
-def test_without_room_nobody_listens_and_nothing_is_written(tmp_path: Path) -> None:
+def test_without_room_nobody_listens_and_nothing_is_written(tmp_path):
     """As daemons are by default."""
     machine = Machine()
     with Tape(tmp_path, lambda: BIRTH, 0) as tape:
@@ -84,7 +83,7 @@ def test_without_room_nobody_listens_and_nothing_is_written(tmp_path: Path) -> N
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_full_tape_ends_cleanly_and_says_so(tmp_path: Path) -> None:
+def test_a_full_tape_ends_cleanly_and_says_so(tmp_path):
     with Tape(tmp_path, lambda: BIRTH, 300) as tape:
         for _ in range(100):
             tape.through(Machine()).handle(EVENT, 1.0)
@@ -95,7 +94,7 @@ def test_a_full_tape_ends_cleanly_and_says_so(tmp_path: Path) -> None:
     assert (tmp_path / "machine.tape").stat().st_size < 400
 
 
-def test_a_disk_that_refuses_costs_the_tape_and_nothing_else(tmp_path: Path) -> None:
+def test_a_disk_that_refuses_costs_the_tape_and_nothing_else(tmp_path):
     (tmp_path / "file").write_text("")
     spool = Spool(tmp_path / "file" / "tape", 1000)
     spool.close()
@@ -103,16 +102,14 @@ def test_a_disk_that_refuses_costs_the_tape_and_nothing_else(tmp_path: Path) -> 
     assert spool.problem
 
 
-def test_nobody_waits_for_a_disk_that_hangs(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_nobody_waits_for_a_disk_that_hangs(tmp_path, monkeypatch):
     """What waits in memory is bounded: then the tape ends."""
     monkeypatch.setattr(module, "WAITING_MAX_BYTES", 1000)
     monkeypatch.setattr(module, "CLOSE_S", 0.0)
     goes_on = threading.Event()
 
     class Hanging(type(tmp_path)):  # type: ignore[misc]
-        def open(self, *arguments: Any) -> Any:
+        def open(self, *arguments):
             goes_on.wait()
             return super().open(*arguments)
 
@@ -126,7 +123,7 @@ def test_nobody_waits_for_a_disk_that_hangs(
     assert [type(part) for part in read(tmp_path / "tape")][-2:] == [TapeStep, End]
 
 
-def test_every_start_has_a_tape_of_its_own(tmp_path: Path) -> None:
+def test_every_start_has_a_tape_of_its_own(tmp_path):
     names = []
     for _ in range(3):
         path = next_tape(tmp_path)
@@ -148,7 +145,7 @@ CHUNK = Chunk(
 )
 
 
-def through_msgpack(value: Any) -> Any:
+def through_msgpack(value):
     return msgspec.msgpack.decode(msgspec.msgpack.encode(plain(value)))
 
 
@@ -168,12 +165,12 @@ def through_msgpack(value: Any) -> Any:
     ],
     ids=lambda event: type(event).__name__,
 )
-def test_an_event_comes_back_as_it_was(event: ev.Event) -> None:
+def test_an_event_comes_back_as_it_was(event):
     """Numbers of networks as zeros, which these have from the beginning."""
     assert event_of(through_msgpack(event)) == event
 
 
-def test_no_number_of_a_network_is_kept() -> None:
+def test_no_number_of_a_network_is_kept():
     secret = b"\x01\x02\x03\x04" * 5
     arrival = Arrival(peer="a", exchange="a.1", nets=("G",), round=1, data=secret)
     told = [
@@ -199,12 +196,12 @@ def test_no_number_of_a_network_is_kept() -> None:
         ["Packed", 2**40, 0, ""],
     ],
 )
-def test_what_is_no_event_of_ours_is_refused(told: list[Any]) -> None:
+def test_what_is_no_event_of_ours_is_refused(told):
     with pytest.raises(ValueError):  # noqa: PT011 - msgspec's is one, and says what is wrong
         event_of(told)
 
 
-def test_every_event_has_a_name() -> None:
+def test_every_event_has_a_name():
     assert {kind.__name__ for kind in ev.WorkDone.__subclasses__()} < EVENTS.keys()
     assert names_of("SetTimer") == ("name", "at_s")
     assert names_of("Danced") == ()
@@ -223,18 +220,18 @@ def test_every_event_has_a_name() -> None:
         (None, ["a"], False),
     ],
 )
-def test_values_are_the_same_but_for_their_last_digits(one: Any, other: Any, same: bool) -> None:
+def test_values_are_the_same_but_for_their_last_digits(one, other, same):
     assert is_same(one, other) is same
 
 
-def heard(ask, **changes: Any):
+def heard(ask, **changes):
     """Returns a peer's settings with some `changes`, whose callbacks go through `ask`."""
     plan, seat = small_plan("algorithm=gossip"), seat_of("1", Path())
     settings = machine_inputs(plan, plan.overlay, seat).settings
     return listening(replace(settings, **changes), ask)
 
 
-def noting(noted: list[Any]):
+def noting(noted):
     def ask(name, compute):
         noted.append((name, compute()))
         return noted[-1][1]
@@ -242,7 +239,7 @@ def noting(noted: list[Any]):
     return ask
 
 
-def summing(masks: Mock) -> SumSettings:
+def summing(masks):
     return SumSettings(masks=masks, bytes=8, most=9, gives=True, ways=2, is_hub=False)
 
 
@@ -256,7 +253,7 @@ def summing(masks: Mock) -> SumSettings:
         ("learn", (b"total",), b"answer"),
     ],
 )
-def test_a_secure_sum_is_recorded_without_its_masked_words(name, arguments, kept) -> None:
+def test_a_secure_sum_is_recorded_without_its_masked_words(name, arguments, kept):
     masks, noted = Mock(**{f"{name}.return_value": b"answer"}), []
     wrapped = heard(noting(noted), common=summing(masks)).common.masks
     assert getattr(wrapped, name)(*arguments) == b"answer"
@@ -264,7 +261,7 @@ def test_a_secure_sum_is_recorded_without_its_masked_words(name, arguments, kept
     assert noted == [(name, kept)]
 
 
-def test_a_replay_takes_keys_and_sizes_from_the_tape_and_computes_nothing() -> None:
+def test_a_replay_takes_keys_and_sizes_from_the_tape_and_computes_nothing():
     real, tape = Mock(), {"public": b"key", "mask": 3, "encode": 5}
     found = heard(lambda name, _: tape[name], common=summing(real), encode=real, encoded_max=9)
     assert found.common.masks.public == b"key"
@@ -272,14 +269,14 @@ def test_a_replay_takes_keys_and_sizes_from_the_tape_and_computes_nothing() -> N
     assert not real.mock_calls
 
 
-def test_encoded_changes_are_sent_whole_and_recorded_by_their_size() -> None:
+def test_encoded_changes_are_sent_whole_and_recorded_by_their_size():
     noted = []
     found = heard(noting(noted), encode=lambda *to: "".join(to).encode(), encoded_max=9)
     assert found.encode("a", "bc") == b"abc"
     assert noted == [("encode", 3)]
 
 
-def test_an_inspection_gets_its_round_and_its_verdict_is_recorded() -> None:
+def test_an_inspection_gets_its_round_and_its_verdict_is_recorded():
     noted = []
     found = heard(noting(noted), inspect=lambda arrival, round: f"{arrival} in {round}")
     assert found.inspect("large", 4) == "large in 4"

@@ -1,7 +1,6 @@
 """Networks on their way from one node to another, without anybody in between."""
 
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -14,22 +13,21 @@ from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.node.vectors import NORM, NOT_FINITE, VectorEncoder, attacker_of, of_networks, part
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.types import NETS, Net
+from p2pgan.types import NETS
 from tests.node.seats import seat_of
 
 FORMATS = ["float32", "bfloat16", "int8"]
 
 
-def experiment_of(format_: Any = "int8", **settings: Any) -> LoadedPlan:
+def experiment_of(format_="int8", **settings):
     config = RunConfig(nodes=3, device="cpu", codec=CodecConfig(format=format_), **settings)
     return prepare(config, Path("no-data-needed"))
 
 
-def sent(experiment: LoadedPlan, nets: tuple[Net, ...] = NETS, factor: float = 1.0) -> Arrival:
+def sent(experiment, nets=NETS, factor=1.0):
     """What every node begins with, times a factor, as another gets it."""
     rows, write = experiment.initial_rows(1), VectorEncoder(experiment)
     data = b"".join(write(net, words(factor * rows[net][0])) for net in nets)
@@ -38,11 +36,11 @@ def sent(experiment: LoadedPlan, nets: tuple[Net, ...] = NETS, factor: float = 1
 
 @pytest.mark.parametrize("format_", FORMATS)
 @pytest.mark.parametrize("beta1", [0.0, 0.5])
-def test_each_network_is_found_in_what_came(format_: str, beta1: float) -> None:
+def test_each_network_is_found_in_what_came(format_, beta1):
     experiment = experiment_of(
         format_, exchange=ExchangeConfig(moments="travel"), train=TrainConfig(beta1=beta1)
     )
-    groups: tuple[tuple[Net, ...], ...] = (NETS, ("D",))
+    groups = (NETS, ("D",))
     for nets in groups:
         arrival = sent(experiment, nets)
         assert len(arrival.data) == sum(experiment.codecs[net].bytes for net in nets)
@@ -52,7 +50,7 @@ def test_each_network_is_found_in_what_came(format_: str, beta1: float) -> None:
 
 
 @pytest.mark.parametrize("norm", [0.0, 10.0])
-def test_what_is_not_finite_is_refused_whoever_looks_at_norms(norm: float) -> None:
+def test_what_is_not_finite_is_refused_whoever_looks_at_norms(norm):
     experiment = experiment_of("int8")
     inspect = of_networks(experiment, seat_of("0", Path()))
     assert inspect(sent(experiment), 1) == ""
@@ -60,7 +58,7 @@ def test_what_is_not_finite_is_refused_whoever_looks_at_norms(norm: float) -> No
     assert inspect(sent(experiment, factor=np.inf), 1) == NOT_FINITE
 
 
-def test_a_hostile_member_writes_as_all_do() -> None:
+def test_a_hostile_member_writes_as_all_do():
     experiment = experiment_of(attack=AttackConfig(kind="sign-flip", members=("2",), nets="D"))
     voice = attacker_of(experiment, "2")
     assert voice is not None
@@ -72,7 +70,7 @@ def test_a_hostile_member_writes_as_all_do() -> None:
         assert torch.equal(came_E, sign * part(experiment, honest, net))  # type: ignore[arg-type]
 
 
-def test_peers_with_other_formats_refuse_each_other() -> None:
+def test_peers_with_other_formats_refuse_each_other():
     """And so do those of whom one leaves out moments that the other needs."""
     travels = ExchangeConfig(moments="travel")
     known = {experiment_of(format_).architecture for format_ in FORMATS}
@@ -82,20 +80,20 @@ def test_peers_with_other_formats_refuse_each_other() -> None:
     assert len(known) == 5
 
 
-def attacked(attack: AttackConfig, algorithm: str = "gossip") -> LoadedPlan:
+def attacked(attack, algorithm="gossip"):
     config = RunConfig(algorithm=algorithm, nodes=4, device="cpu", attack=attack)
     return prepare(config, Path("no-data-needed"))
 
 
-def order(nets: tuple[Net, ...] = NETS, peer: str = "0") -> do.SendVector:
+def order(nets=NETS, peer="0"):
     return do.SendVector(peer=peer, exchange="x", nets=nets, round=1, clock=1)
 
 
-def numbers(experiment: LoadedPlan, value: float, nets: tuple[Net, ...] = NETS) -> bytes:
+def numbers(experiment, value, nets=NETS):
     return b"".join(np.full(experiment.exchanged_size(n), value, "<f4").tobytes() for n in nets)
 
 
-def test_only_hostile_members_have_somebody_speak_for_them() -> None:
+def test_only_hostile_members_have_somebody_speak_for_them():
     experiment = attacked(AttackConfig(kind="noise", members=("2",)))
     assert [attacker_of(experiment, node) is not None for node in "0123"] == [
         False,
@@ -108,7 +106,7 @@ def test_only_hostile_members_have_somebody_speak_for_them() -> None:
 
 
 @pytest.mark.parametrize("nets", ["both", "G", "D"])
-def test_the_chosen_networks_are_replaced(nets: str) -> None:
+def test_the_chosen_networks_are_replaced(nets):
     attack = AttackConfig(kind="sign-flip", members=("2",), nets=nets)  # type: ignore[arg-type]
     experiment = attacked(attack)
     voice = attacker_of(experiment, "2")
@@ -124,7 +122,7 @@ def test_the_chosen_networks_are_replaced(nets: str) -> None:
     )
 
 
-def test_it_aims_with_what_it_has_received() -> None:
+def test_it_aims_with_what_it_has_received():
     experiment = attacked(AttackConfig(kind="dissensus", strength=2.0, members=("2",)))
     voice = attacker_of(experiment, "2")
     assert voice is not None

@@ -3,7 +3,6 @@
 import dataclasses
 import math
 from pathlib import Path
-from typing import Any, Literal
 
 import numpy as np
 import pytest
@@ -28,12 +27,9 @@ from p2pgan.node.vectors import (
     of_networks,
     of_updates,
 )
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.md_gan import Parties, Payloads
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.messages import Nets, Purpose
-from p2pgan.protocol.settings import Inspection
 from p2pgan.protocol.vectors.gate import FAULTS
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
@@ -41,35 +37,33 @@ from tests.node.seats import seat_of
 SEAT = seat_of("0", Path())
 
 
-def experiment_of(**changes: Any) -> LoadedPlan:
+def experiment_of(**changes):
     return prepare(RunConfig(nodes=4, device="cpu", **changes), Path())
 
 
-def arrival(
-    data: bytes, nets: Nets = NETS, purpose: Purpose = "mix", peer: str = "1", slot: int = 0
-) -> Arrival:
+def arrival(data, nets=NETS, purpose="mix", peer="1", slot=0):
     return Arrival(
         peer=peer, exchange="e", nets=nets, round=1, data=data, purpose=purpose, slot=slot
     )
 
 
-def scaled(data: bytes, factor: float, begin: int = 0, end: int | None = None) -> bytes:
+def scaled(data, factor, begin=0, end=None):
     """A vector of which some numbers are larger."""
     values = np.frombuffer(data, "<f4").copy()
     values[begin:end] *= factor
     return values.tobytes()
 
 
-def own(experiment: LoadedPlan) -> bytes:
+def own(experiment):
     rows = experiment.initial_rows(1)
     return b"".join(words(rows[net][0, : experiment.exchanged_size(net)]) for net in NETS)
 
 
-def test_the_reason_is_one_that_counts_as_a_fault() -> None:
+def test_the_reason_is_one_that_counts_as_a_fault():
     assert NORM in FAULTS
 
 
-def test_networks_of_the_run_come_in_and_scaled_ones_do_not() -> None:
+def test_networks_of_the_run_come_in_and_scaled_ones_do_not():
     experiment = experiment_of()
     inspect, data = of_networks(experiment, SEAT), own(experiment)
     assert inspect(arrival(data), 1) == ""
@@ -78,14 +72,14 @@ def test_networks_of_the_run_come_in_and_scaled_ones_do_not() -> None:
         assert inspect(arrival(scaled(data, factor)), 1) == NORM
 
 
-def test_one_layer_out_of_proportion_is_enough() -> None:
+def test_one_layer_out_of_proportion_is_enough():
     """The last weights of the discriminator, a hundredth of it: its whole norm hardly changes."""
     experiment = experiment_of()
     inspect, data = of_networks(experiment, SEAT), own(experiment)
     assert inspect(arrival(scaled(data, 100.0, -129)), 1) == NORM
 
 
-def test_what_is_usual_of_a_network_holds_whatever_it_travels_with() -> None:
+def test_what_is_usual_of_a_network_holds_whatever_it_travels_with():
     """Networks that have grown in a long training, and come together for the first time."""
     experiment = experiment_of(algorithm="gossip-ind")
     inspect, data = of_networks(experiment, SEAT), own(experiment)
@@ -97,14 +91,14 @@ def test_what_is_usual_of_a_network_holds_whatever_it_travels_with() -> None:
     assert inspect(arrival(scaled(data, 30.0), purpose="judge"), 1000) == ""
 
 
-def test_nobody_looks_if_nobody_wants_it() -> None:
+def test_nobody_looks_if_nobody_wants_it():
     experiment = experiment_of(gate=GateConfig(norm=0))
     inspect, data = of_networks(experiment, SEAT), own(experiment)
     assert inspect(arrival(scaled(data, 1000.0)), 1) == ""
 
 
 @pytest.mark.parametrize("moments", ["stay", "travel"])
-def test_movements_are_known_by_the_first_that_come(moments: Any) -> None:
+def test_movements_are_known_by_the_first_that_come(moments):
     settings = {"exchange": ExchangeConfig(moments=moments), "train": TrainConfig(tracking=True)}
     experiment = experiment_of(algorithm="ad-psgd", **settings)
     inspect = of_networks(experiment, SEAT)
@@ -117,7 +111,7 @@ def test_movements_are_known_by_the_first_that_come(moments: Any) -> None:
     assert inspect(arrival(scaled(data.tobytes(), 1e4, begin, end)), 2) == NORM
 
 
-def test_moments_are_known_by_the_first_that_come() -> None:
+def test_moments_are_known_by_the_first_that_come():
     experiment = experiment_of(exchange=ExchangeConfig(moments="travel"))
     inspect = of_networks(experiment, SEAT)
     size = experiment.model.networks["G"].size
@@ -131,7 +125,7 @@ def test_moments_are_known_by_the_first_that_come() -> None:
 
 
 @pytest.mark.parametrize("name", ["mlp-digits", "cnn-mnist-small", "cnn-cifar10"])
-def test_every_tensor_of_a_network_is_a_part(name: str) -> None:
+def test_every_tensor_of_a_network_is_a_part(name):
     network = model(name).generator
     vector = network.initial_vector(np.random.default_rng(0), "he")
     parts = network_parts(network, vector, network.size)
@@ -142,14 +136,14 @@ def test_every_tensor_of_a_network_is_a_part(name: str) -> None:
     assert sum(part.values for part in with_moments) == 3 * network.size
 
 
-def refused(inspect: Inspection, honest: Arrival, hostile: Arrival) -> bool:
+def refused(inspect, honest, hostile):
     """Whether one is taken, and the other is not once something is known."""
     assert [inspect(replace(honest, round=round_), round_) for round_ in (1, 2)] == ["", ""]
     return inspect(replace(hostile, round=2), 2) == NORM
 
 
 @pytest.mark.parametrize("send", ["weights", "deltas"])
-def test_updates_pass_the_gate(send: Literal["weights", "deltas"]) -> None:
+def test_updates_pass_the_gate(send):
     experiment = experiment_of(algorithm="fl-gan", fl=FederatedConfig(send=send))
     data = own(experiment)
     if send == "deltas":
@@ -159,7 +153,7 @@ def test_updates_pass_the_gate(send: Literal["weights", "deltas"]) -> None:
     assert refused(inspect, arrival(data, purpose="update"), hostile)
 
 
-def test_moved_discriminators_may_have_seen_steeper_gradients() -> None:
+def test_moved_discriminators_may_have_seen_steeper_gradients():
     """Adam's moments are gradients, which grow many times in the first rounds of honest runs."""
     parties = Parties(experiment_of(algorithm="md-gan"))
     inspect, size = of_discriminators(parties), parties.network(1).size
@@ -167,7 +161,7 @@ def test_moved_discriminators_may_have_seen_steeper_gradients() -> None:
     row[size:] = 1e-6
     data = words(row)
 
-    def moved(factor: float, begin: int, end: int) -> Arrival:
+    def moved(factor, begin, end):
         return arrival(scaled(data, factor, begin, end), ("D",), "move", slot=1)
 
     first, second = (size, 2 * size), (2 * size, 3 * size)
@@ -179,7 +173,7 @@ def test_moved_discriminators_may_have_seen_steeper_gradients() -> None:
     assert inspect(moved(20.0, 0, size), 3) == NORM, "weights grow slowly"
 
 
-def test_discriminators_and_generated_images_pass_the_gate() -> None:
+def test_discriminators_and_generated_images_pass_the_gate():
     experiment = experiment_of(algorithm="md-gan", md=SplitConfig(moments="reset"))
     parties = Parties(experiment)
     inspect = of_discriminators(parties)
@@ -194,7 +188,7 @@ def test_discriminators_and_generated_images_pass_the_gate() -> None:
 
 
 @pytest.mark.parametrize("images", ["float32", "bytes"])
-def test_batches_of_many_classes_pass_the_gate(images: Any, monkeypatch) -> None:
+def test_batches_of_many_classes_pass_the_gate(images, monkeypatch):
     """White images, whose bytes would be NaN as float32."""
     parties = Parties(experiment_of(algorithm="md-gan", md=SplitConfig(images=images)))
     payloads = dataclasses.replace(Payloads.of(parties), classes=5000)
@@ -207,7 +201,7 @@ def test_batches_of_many_classes_pass_the_gate(images: Any, monkeypatch) -> None
 
 
 @pytest.mark.parametrize("norm", [0.0, 10.0])
-def test_with_bytes_the_inspection_finds_what_is_not_finite(norm: float) -> None:
+def test_with_bytes_the_inspection_finds_what_is_not_finite(norm):
     md, gate = SplitConfig(images="bytes"), GateConfig(norm=norm)
     parties = Parties(experiment_of(algorithm="md-gan", md=md, gate=gate))
     inspect, payloads = of_discriminators(parties), Payloads.of(parties)
@@ -220,7 +214,7 @@ def test_with_bytes_the_inspection_finds_what_is_not_finite(norm: float) -> None
 
 @pytest.mark.parametrize("share", [1.0, 0.1])
 @pytest.mark.parametrize("rule", ["mean", "odds"])
-def test_feedback_passes_the_gate(share: float, rule: Any) -> None:
+def test_feedback_passes_the_gate(share, rule):
     md, judges = SplitConfig(share=share), JudgesConfig(rule=rule)
     experiment = experiment_of(algorithm="md-gan", md=md, judges=judges)
     parties = Parties(experiment)

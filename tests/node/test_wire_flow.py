@@ -22,7 +22,7 @@ from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Credit, VectorAck
 CHUNK_BYTES = 262_144
 
 
-def chunk(exchange: str, begin: int, end: int, *, total: int = 2**31, asks: bool = False) -> Chunk:
+def chunk(exchange, begin, end, *, total=2**31, asks=False):
     return Chunk(
         clock=1,
         exchange=exchange,
@@ -36,11 +36,11 @@ def chunk(exchange: str, begin: int, end: int, *, total: int = 2**31, asks: bool
     )
 
 
-def credit(exchange: str, end: int) -> Credit:
+def credit(exchange, end):
     return Credit(clock=1, exchange=exchange, bytes=end)
 
 
-def ack(exchange: str) -> VectorAck:
+def ack(exchange):
     return VectorAck(clock=1, exchange=exchange, accepted=False, reason="busy")
 
 
@@ -51,7 +51,7 @@ class Way(NamedTuple):
     latency_s: float = 0.0
 
 
-def play(flow: Flow, way: Way, seconds: float, lose: tuple[int, ...] = ()) -> float:
+def play(flow, way, seconds, lose=()):
     """An endless vector over a link; the longest that a chunk was on its way in the second half.
 
     Args:
@@ -62,7 +62,7 @@ def play(flow: Flow, way: Way, seconds: float, lose: tuple[int, ...] = ()) -> fl
     """
     now = free_s = longest_s = 0.0
     sent, credits = 0, 0
-    coming: deque[tuple[float, Credit]] = deque()
+    coming = deque()
     while now < seconds:
         size = flow.size(CHUNK_BYTES)
         if flow.has_room(size, now):
@@ -87,7 +87,7 @@ def play(flow: Flow, way: Way, seconds: float, lose: tuple[int, ...] = ()) -> fl
     return longest_s
 
 
-def test_half_a_second_of_a_slow_link_is_on_its_way() -> None:
+def test_half_a_second_of_a_slow_link_is_on_its_way():
     flow = Flow()
     longest_s = play(flow, Way(rate=400_000), 60.0)
     assert longest_s < 1.2 * WINDOW_S
@@ -95,21 +95,21 @@ def test_half_a_second_of_a_slow_link_is_on_its_way() -> None:
     assert flow.size(CHUNK_BYTES) == flow.window // PIECES
 
 
-def test_a_very_slow_link_has_the_least_window() -> None:
+def test_a_very_slow_link_has_the_least_window():
     flow = Flow()
     longest_s = play(flow, Way(rate=20_000), 300.0)
     assert flow.window == LEAST_WINDOW
     assert longest_s == pytest.approx(LEAST_WINDOW / 20_000, rel=0.1)
 
 
-def test_a_fast_link_has_the_largest_window_soon() -> None:
+def test_a_fast_link_has_the_largest_window_soon():
     flow = Flow()
     play(flow, Way(rate=1e9, latency_s=1e-4), 0.1)
     assert flow.window == MOST_WINDOW
     assert flow.size(CHUNK_BYTES) == CHUNK_BYTES
 
 
-def test_a_link_that_becomes_fast_is_filled_again() -> None:
+def test_a_link_that_becomes_fast_is_filled_again():
     flow = Flow(window=LEAST_WINDOW)
     play(flow, Way(rate=1e8, latency_s=0.02), 2.0)
     assert flow.window > 1_000_000
@@ -120,14 +120,12 @@ def test_a_link_that_becomes_fast_is_filled_again() -> None:
     latency_s=st.floats(0, 0.4),
     lose=st.sets(st.integers(1, 40), max_size=20).map(lambda lost: tuple(sorted(lost))),
 )
-def test_lost_credit_stops_nothing_for_good(
-    rate: float, latency_s: float, lose: tuple[int, ...]
-) -> None:
+def test_lost_credit_stops_nothing_for_good(rate, latency_s, lose):
     """Something goes out again and again until the end, within all bounds."""
     play(Flow(), Way(rate, latency_s), 8 * PATIENCE_S, lose)
 
 
-def test_small_vectors_ask_for_nothing_as_long_as_they_are_acknowledged() -> None:
+def test_small_vectors_ask_for_nothing_as_long_as_they_are_acknowledged():
     flow = Flow()
     for number in range(100):
         name = f"{number}"
@@ -138,7 +136,7 @@ def test_small_vectors_ask_for_nothing_as_long_as_they_are_acknowledged() -> Non
     assert flow.on_the_way == 0
 
 
-def test_small_vectors_that_nobody_acknowledges_ask() -> None:
+def test_small_vectors_that_nobody_acknowledges_ask():
     """Batches and feedback are answered by what comes next."""
     flow, asked = Flow(), []
     for number in range(20):
@@ -149,7 +147,7 @@ def test_small_vectors_that_nobody_acknowledges_ask() -> None:
     assert sum(asked) == 3
 
 
-def test_credit_is_for_all_that_went_before() -> None:
+def test_credit_is_for_all_that_went_before():
     flow = Flow()
     for number in range(3):
         flow.send(chunk("a", number, number + 1, asks=True), 0.0)
@@ -163,14 +161,14 @@ def test_credit_is_for_all_that_went_before() -> None:
 
 
 @pytest.mark.parametrize("answer", [credit("a", 2**31), credit("x", 1), credit("a", 0), ack("a")])
-def test_credit_for_what_was_not_sent_is_none(answer: Credit | VectorAck) -> None:
+def test_credit_for_what_was_not_sent_is_none(answer):
     flow = Flow()
     flow.send(chunk("a", 0, 1, asks=True), 0.0)
     flow.credit(answer, 0.1)
     assert flow.on_the_way == 1
 
 
-def test_patience_follows_what_is_usual() -> None:
+def test_patience_follows_what_is_usual():
     flow = Flow()
     assert flow.resumes_s == PATIENCE_S
     for at_s, took_s, patience_s in ((0, 0.01, LEAST_PATIENCE_S), (9, 1, 4), (20, 9, PATIENCE_S)):

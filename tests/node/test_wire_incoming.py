@@ -11,7 +11,7 @@ from p2pgan.protocol.frames import encode
 from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Leave, LeaveAck
 
 
-def chunk(payload: bytes) -> Chunk:
+def chunk(payload):
     return Chunk(
         clock=1,
         exchange="a.x.1",
@@ -24,7 +24,7 @@ def chunk(payload: bytes) -> Chunk:
     )
 
 
-def test_what_a_caller_says_is_received_and_counted() -> None:
+def test_what_a_caller_says_is_received_and_counted():
     tallies = Tallies()
     payload = np.ones(3, dtype="<f4").tobytes()
     event = received(b"route", encode(chunk(payload), payload), tallies)
@@ -36,7 +36,7 @@ def test_what_a_caller_says_is_received_and_counted() -> None:
     assert (came["mix"].messages, came["mix"].payload_bytes) == (1, 12)
 
 
-def test_what_comes_back_is_an_answer_and_counted() -> None:
+def test_what_comes_back_is_an_answer_and_counted():
     tallies = Tallies()
     assert answered("b", encode(LeaveAck(clock=2)), tallies) == ev.Answered(
         peer="b", message=LeaveAck(clock=2)
@@ -45,21 +45,21 @@ def test_what_comes_back_is_an_answer_and_counted() -> None:
 
 
 @given(st.lists(st.binary(max_size=60), max_size=3))
-def test_garbage_is_malformed_and_not_counted(frames: list[bytes]) -> None:
+def test_garbage_is_malformed_and_not_counted(frames):
     tallies = Tallies()
     assert received(b"route", frames, tallies) == ev.Malformed(route=b"route")
     assert answered("b", frames, tallies) == ev.Malformed(peer="b")
     assert tallies.take() == ({}, {})
 
 
-def test_a_message_with_a_payload_too_many_is_malformed() -> None:
+def test_a_message_with_a_payload_too_many_is_malformed():
     frames = [*encode(Leave(clock=1)), b"payload"]
     assert received(b"r", frames, Tallies()) == ev.Malformed(route=b"r")
 
 
 @pytest.mark.parametrize("value", [np.nan, np.inf, -np.inf])
 @pytest.mark.parametrize("place", [0, 4])
-def test_a_number_that_is_none_is_noticed(value: float, place: int) -> None:
+def test_a_number_that_is_none_is_noticed(value, place):
     numbers = np.zeros(5, dtype="<f4")
     assert is_finite(numbers.tobytes())
     assert is_finite(memoryview(numbers.tobytes()))
@@ -72,7 +72,7 @@ def test_a_number_that_is_none_is_noticed(value: float, place: int) -> None:
 
 
 @given(st.binary(max_size=40))
-def test_bytes_behind_the_last_whole_number_say_nothing(data: bytes) -> None:
+def test_bytes_behind_the_last_whole_number_say_nothing(data):
     whole = data[: len(data) // 4 * 4]
     expected = all(np.isfinite(np.frombuffer(whole, dtype="<f4")))
     assert is_finite(data) == expected

@@ -7,25 +7,22 @@ from p2pgan.node.wire import (
     START_WINDOW,
     TALK_QUEUE_MAX,
     Outbox,
-    QueuedVector,
     Tallies,
     queued,
 )
 from p2pgan.protocol.frames import decode
 from p2pgan.protocol.instructions import SendVector
-from p2pgan.protocol.messages import Chunk, Credit, Nets, Purpose
+from p2pgan.protocol.messages import Chunk, Credit
 
-JOINT: Nets = ("G", "D")
+JOINT = ("G", "D")
 
 
-def vector(
-    name: str, pieces: int = 2, nets: Nets = JOINT, purpose: Purpose = "mix", piece_bytes: int = 64
-) -> QueuedVector:
+def vector(name, pieces=2, nets=JOINT, purpose="mix", piece_bytes=64):
     order = SendVector(peer="b", exchange=name, nets=nets, round=1, clock=1, purpose=purpose)
     return queued(order, bytes(pieces * piece_bytes), piece_bytes, Tallies())
 
 
-def drained(outbox: Outbox, now: float = 0.0) -> list[str]:
+def drained(outbox, now=0.0):
     """All that goes out: messages as they are, chunks as the vector and their number."""
     found = []
     while (frames := outbox.next(now)) is not None:
@@ -38,7 +35,7 @@ def drained(outbox: Outbox, now: float = 0.0) -> list[str]:
     return found
 
 
-def test_things_leave_in_order() -> None:
+def test_things_leave_in_order():
     """A farewell goes behind the vector that was there before it."""
     outbox = Outbox()
     outbox.push([b"hello"])
@@ -47,21 +44,21 @@ def test_things_leave_in_order() -> None:
     assert drained(outbox) == ["hello", "a0", "a1", "leave"]
 
 
-def test_it_says_which_vector_the_latest_frames_belong_to() -> None:
+def test_it_says_which_vector_the_latest_frames_belong_to():
     outbox = Outbox()
     assert outbox.under_way is None
     outbox.push([b"hello"])
     outbox.push_vector(vector("a", nets=("G",)))
     outbox.push([b"leave"])
     outbox.push_vector(vector("b"))
-    found: list[str | None] = []
+    found = []
     while outbox.next(0.0) is not None:
         found.append(outbox.under_way.exchange if outbox.under_way else None)
     assert found == [None, "a", "a", None, "b", "b"]
     assert outbox.under_way is None
 
 
-def test_talk_overtakes_what_waits() -> None:
+def test_talk_overtakes_what_waits():
     outbox = Outbox()
     outbox.push([b"leave"])
     outbox.push_vector(vector("a"))
@@ -74,14 +71,14 @@ def test_talk_overtakes_what_waits() -> None:
     assert drained(outbox) == ["pong", "a1"], "even in the middle of a vector"
 
 
-def test_talk_that_waits_for_long_is_given_up() -> None:
+def test_talk_that_waits_for_long_is_given_up():
     outbox = Outbox()
     for i in range(TALK_QUEUE_MAX + 2):
         outbox.push_talk([b"%d" % i])
     assert drained(outbox) == [str(i) for i in range(2, TALK_QUEUE_MAX + 2)]
 
 
-def test_a_vector_that_waits_gives_way_to_a_newer_one() -> None:
+def test_a_vector_that_waits_gives_way_to_a_newer_one():
     outbox = Outbox()
     assert outbox.push_vector(vector("a")) is None
     assert outbox.next(0.0) is not None
@@ -90,7 +87,7 @@ def test_a_vector_that_waits_gives_way_to_a_newer_one() -> None:
     assert drained(outbox) == ["a1", "c0", "c1"]
 
 
-def test_groups_do_not_replace_each_other() -> None:
+def test_groups_do_not_replace_each_other():
     outbox = Outbox()
     assert outbox.push_vector(vector("g", nets=("G",))) is None
     assert outbox.push_vector(vector("d", nets=("D",))) is None
@@ -98,7 +95,7 @@ def test_groups_do_not_replace_each_other() -> None:
     assert drained(outbox) == ["d0", "d1", "h0", "h1"]
 
 
-def test_purposes_do_not_replace_each_other() -> None:
+def test_purposes_do_not_replace_each_other():
     """An answer does not take the place of our own request to the same peer."""
     outbox = Outbox()
     assert outbox.push_vector(vector("request", purpose="pair")) is None
@@ -106,7 +103,7 @@ def test_purposes_do_not_replace_each_other() -> None:
     assert drained(outbox) == ["request0", "request1", "answer0", "answer1"]
 
 
-def test_a_newer_vector_goes_behind_its_own_votes() -> None:
+def test_a_newer_vector_goes_behind_its_own_votes():
     outbox = Outbox()
     outbox.push([b"votes 1"])
     outbox.push_vector(vector("pair 1", 1))
@@ -115,7 +112,7 @@ def test_a_newer_vector_goes_behind_its_own_votes() -> None:
     assert drained(outbox) == ["votes 1", "votes 2", "pair 20"]
 
 
-def test_the_votes_of_a_thousand_nodes_wait_for_a_slow_peer() -> None:
+def test_the_votes_of_a_thousand_nodes_wait_for_a_slow_peer():
     outbox = Outbox()
     for round_ in range(30):
         for part in range(20):
@@ -128,7 +125,7 @@ CHUNK_BYTES = START_WINDOW // 4
 large = partial(vector, pieces=10, piece_bytes=CHUNK_BYTES)
 
 
-def test_no_more_than_a_window_is_on_its_way() -> None:
+def test_no_more_than_a_window_is_on_its_way():
     outbox = Outbox()
     outbox.push_vector(large("a"))
     outbox.push([b"leave"])
@@ -138,7 +135,7 @@ def test_no_more_than_a_window_is_on_its_way() -> None:
     assert drained(outbox) == ["ping"], "which waits for nobody"
 
 
-def test_credit_lets_more_go() -> None:
+def test_credit_lets_more_go():
     """A window takes two credits: half of it goes for each."""
     outbox = Outbox()
     outbox.push_vector(large("a"))
@@ -153,7 +150,7 @@ def test_credit_lets_more_go() -> None:
     assert outbox.resumes_s is not None
 
 
-def test_one_vector_goes_on_and_at_most_one_waits_behind_it() -> None:
+def test_one_vector_goes_on_and_at_most_one_waits_behind_it():
     """A peer that takes nothing for a thousand rounds costs two vectors, and nobody's time."""
     outbox, given_up = Outbox(), []
     for round_ in range(1000):
@@ -163,7 +160,7 @@ def test_one_vector_goes_on_and_at_most_one_waits_behind_it() -> None:
     assert given_up == [None, None, *(f"{round_}." for round_ in range(1, 999))]
 
 
-def test_without_any_word_it_goes_on_after_a_while() -> None:
+def test_without_any_word_it_goes_on_after_a_while():
     outbox = Outbox()
     outbox.push_vector(large("a"))
     assert outbox.resumes_s is not None, "nothing is known before somebody asks for frames"

@@ -1,11 +1,7 @@
 """A plain simulation of a pushed rumor, to compare the fast ones with."""
 
-import numpy as np
 
-from p2pgan.overlay.graph import Overlay
-
-
-def naive_rounds(overlay: Overlay, start: int, draws: np.random.Generator) -> int:
+def naive_rounds(overlay, start, draws):
     peers = overlay.neighbor_indices()
     knows = {start}
     rounds = 0

@@ -4,7 +4,6 @@ import json
 import os
 from functools import cache
 from pathlib import Path
-from typing import Any
 
 import networkx as nx
 import pytest
@@ -36,13 +35,13 @@ IDS = st.from_regex(r"[A-Za-z0-9_ÄßΩ][A-Za-z0-9_.:@+-]{0,8}", fullmatch=True)
 
 
 @st.composite
-def attributes_of(draw: st.DrawFn, kinds: dict[str, type]) -> dict[str, Any]:
+def attributes_of(draw, kinds):
     chosen = draw(st.sets(st.sampled_from(sorted(kinds)))) if kinds else set()
     return {name: draw(VALUES[kinds[name]]) for name in sorted(chosen)}
 
 
 @st.composite
-def overlays(draw: st.DrawFn) -> Overlay:
+def overlays(draw):
     """Any graph, any node order, with addresses and attributes, one type for each name."""
     kind = st.sampled_from([int, float, bool, str])
     of_nodes, of_edges = (draw(st.dictionaries(NAMES, kind, max_size=3)) for _ in range(2))
@@ -60,7 +59,7 @@ def overlays(draw: st.DrawFn) -> Overlay:
     return Overlay(draw(IDS), graph)
 
 
-def said(overlay: Overlay) -> tuple[Any, ...]:
+def said(overlay):
     """All that an overlay says, types and node order included."""
     graph = overlay.graph
     edges = {frozenset(edge): repr(sorted(data.items())) for *edge, data in graph.edges(data=True)}
@@ -70,7 +69,7 @@ def said(overlay: Overlay) -> tuple[Any, ...]:
 
 @pytest.mark.slow
 @given(overlays())
-def test_every_format_gives_back_what_it_was_given(overlay: Overlay) -> None:
+def test_every_format_gives_back_what_it_was_given(overlay):
     """One test for all formats: drawing an overlay costs more than its round trips."""
     for name, form in FORMATS.items():
         if form.parse:
@@ -80,7 +79,7 @@ def test_every_format_gives_back_what_it_was_given(overlay: Overlay) -> None:
 
 
 @cache
-def intact(format: str) -> bytes:
+def intact(format):
     return render(read(ready()["two-hosts-2"]), format)
 
 
@@ -88,7 +87,7 @@ def intact(format: str) -> bytes:
 @pytest.mark.parametrize("format", [name for name, form in FORMATS.items() if form.parse])
 @settings(deadline=None, max_examples=200)
 @given(data=st.data())
-def test_a_damaged_file_is_read_or_refused(format: str, data: st.DataObject) -> None:
+def test_a_damaged_file_is_read_or_refused(format, data):
     """Nothing but an `OverlayError` may come of a file, whatever is in it."""
     parse = FORMATS[format].parse
     assert parse is not None
@@ -114,14 +113,14 @@ JSON = st.recursive(
 @pytest.mark.slow
 @settings(deadline=None)
 @given(tables=JSON | st.fixed_dictionaries({"nodes": st.lists(JSON), "edges": st.lists(JSON)}))
-def test_any_json_is_an_overlay_or_refused(tables: object) -> None:
+def test_any_json_is_an_overlay_or_refused(tables):
     with contextlib.suppress(OverlayError):
         from_node_link(tables)
 
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("suffix", [s for f in FORMATS.values() if f.parse for s in f.suffixes])
-def test_the_suffix_decides_the_format(tmp_path: Path, suffix: str) -> None:
+def test_the_suffix_decides_the_format(tmp_path, suffix):
     overlay = read(ready()["two-clusters-10"])
     path = tmp_path / f"clusters{suffix.upper()}"
     write(overlay, path)
@@ -129,33 +128,33 @@ def test_the_suffix_decides_the_format(tmp_path: Path, suffix: str) -> None:
     assert os.listdir(tmp_path) == [path.name]
 
 
-def test_a_format_may_be_named(tmp_path: Path) -> None:
+def test_a_format_may_be_named(tmp_path):
     overlay = read(ready()["ring-10"])
     write(overlay, tmp_path / "ring.txt", "json")
     assert json.loads((tmp_path / "ring.txt").read_text()) == to_node_link(overlay)
 
 
-def test_a_file_without_a_name_is_called_by_its_stem(tmp_path: Path) -> None:
+def test_a_file_without_a_name_is_called_by_its_stem(tmp_path):
     (tmp_path / "street.edges").write_text("0 1\n1 2\n")
     overlay = read(str(tmp_path / "street.edges"))
     assert overlay.name == "street"
     assert overlay.neighbors("1") == ("0", "2")
 
 
-def test_a_missing_file_is_named(tmp_path: Path) -> None:
+def test_a_missing_file_is_named(tmp_path):
     path = tmp_path / "none.json"
     with pytest.raises(OverlayError, match="No such file") as caught:
         read(path)
     assert caught.value.at == str(path)
 
 
-def test_a_folder_is_no_overlay(tmp_path: Path) -> None:
+def test_a_folder_is_no_overlay(tmp_path):
     (tmp_path / "x.json").mkdir()
     with pytest.raises(OverlayError, match="Is a directory"):
         read(tmp_path / "x.json")
 
 
-def test_errors_name_file_and_place(tmp_path: Path) -> None:
+def test_errors_name_file_and_place(tmp_path):
     path = tmp_path / "ring.json"
     path.write_text('{"nodes": [{"id": 0}, {"id": 1}], "edges": [{"source": 0, "target": 2}]}')
     with pytest.raises(OverlayError) as caught:
@@ -165,7 +164,7 @@ def test_errors_name_file_and_place(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["ring.jsn", "ring", "ring.yaml"])
-def test_an_unknown_suffix_lists_the_known(tmp_path: Path, name: str) -> None:
+def test_an_unknown_suffix_lists_the_known(tmp_path, name):
     overlay = read(ready()["pair-2"])
     for use in (lambda path: read(path), lambda path: write(overlay, path)):
         with pytest.raises(OverlayError, match=r"`.graphml`") as caught:
@@ -174,12 +173,12 @@ def test_an_unknown_suffix_lists_the_known(tmp_path: Path, name: str) -> None:
     assert not list(tmp_path.iterdir())
 
 
-def test_an_unknown_format_gets_the_nearest(tmp_path: Path) -> None:
+def test_an_unknown_format_gets_the_nearest(tmp_path):
     with pytest.raises(OverlayError, match="did you mean `graphml`"):
         write(read(ready()["pair-2"]), tmp_path / "x.json", "graphxml")
 
 
-def test_dot_is_only_written(tmp_path: Path) -> None:
+def test_dot_is_only_written(tmp_path):
     path = tmp_path / "ring.dot"
     write(read(ready()["ring-10"]), path)
     assert path.read_text().startswith('graph "ring-10" {')
@@ -187,9 +186,7 @@ def test_dot_is_only_written(tmp_path: Path) -> None:
         read(path)
 
 
-def test_a_file_too_large_is_refused_unread(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_file_too_large_is_refused_unread(tmp_path, monkeypatch):
     monkeypatch.setattr(files, "FILE_BYTES_MAX", 10)
     path = tmp_path / "big.json"
     path.write_bytes(b"x" * 11)
@@ -197,7 +194,7 @@ def test_a_file_too_large_is_refused_unread(
         read(path)
 
 
-def test_what_cannot_be_written_leaves_the_old_file(tmp_path: Path) -> None:
+def test_what_cannot_be_written_leaves_the_old_file(tmp_path):
     path = tmp_path / "o.graphml"
     path.write_text("old")
     overlay = Overlay("o", nx.Graph([("a", "b", {"pos": [1, 2]})]))
@@ -206,22 +203,20 @@ def test_what_cannot_be_written_leaves_the_old_file(tmp_path: Path) -> None:
     assert path.read_text() == "old"
 
 
-def test_a_folder_that_is_not_there_is_made(tmp_path: Path) -> None:
+def test_a_folder_that_is_not_there_is_made(tmp_path):
     path = tmp_path / "new" / "o.json"
     write(read(ready()["pair-2"]), path)
     assert read(path).nodes == read(ready()["pair-2"]).nodes
 
 
-def test_a_target_that_is_a_folder_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_a_target_that_is_a_folder_leaves_nothing_behind(tmp_path):
     (tmp_path / "o.json").mkdir()
     with pytest.raises(OverlayError, match="Is a directory"):
         write(read(ready()["pair-2"]), tmp_path / "o.json")
     assert os.listdir(tmp_path) == ["o.json"]
 
 
-def test_an_installed_package_has_its_ready_files_inside(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_installed_package_has_its_ready_files_inside(tmp_path, monkeypatch):
     """The folder beside it would be anybody's."""
     for folder in ("p2pgan/overlay", "p2pgan/topologies", "topologies"):
         (tmp_path / folder).mkdir(parents=True)
@@ -232,20 +227,20 @@ def test_an_installed_package_has_its_ready_files_inside(
     assert ready() == {"mine": inside}
 
 
-def test_the_guide_shows_a_file_that_works() -> None:
+def test_the_guide_shows_a_file_that_works():
     guide = Path(__file__).parents[2] / "docs" / "guides" / "overlays.md"
     example = guide.read_text(encoding="utf-8").split("```json")[1].split("```")[0]
     overlay = from_node_link(json.loads(example))
     assert overlay.address("cellar") == "tcp://192.168.1.21:5550"
 
 
-def test_there_are_at_least_ten_ready_files() -> None:
+def test_there_are_at_least_ten_ready_files():
     assert len(ready()) >= 10
 
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", sorted(ready()))
-def test_ready_files_are_connected_named_and_described(name: str) -> None:
+def test_ready_files_are_connected_named_and_described(name):
     overlay = read(ready()[name])
     overlay.check_connected()
     assert overlay.name == name
@@ -253,7 +248,7 @@ def test_ready_files_are_connected_named_and_described(name: str) -> None:
     assert overlay.description.endswith(".")
 
 
-def test_two_hosts_have_addresses() -> None:
+def test_two_hosts_have_addresses():
     overlay = read(ready()["two-hosts-2"])
     assert [overlay.address(node) for node in overlay.nodes] == [
         "tcp://127.0.0.1:5550",
@@ -261,7 +256,7 @@ def test_two_hosts_have_addresses() -> None:
     ]
 
 
-def test_two_clusters_know_their_links() -> None:
+def test_two_clusters_know_their_links():
     graph = read(ready()["two-clusters-10"]).graph
     assert graph.edges["a0", "b0"] == {"latency_ms": 40.0, "bandwidth_mbps": 50}
 
@@ -270,7 +265,7 @@ def test_two_clusters_know_their_links() -> None:
     ("spec", "is_file"),
     [("x.json", True), ("a/b", True), ("x.GEXF", True), ("ring", False), ("small-world-99", False)],
 )
-def test_paths_are_told_from_names(spec: str, is_file: bool) -> None:
+def test_paths_are_told_from_names(spec, is_file):
     assert files.is_overlay_file(spec) == is_file
 
 

@@ -1,5 +1,4 @@
 import pickle
-from typing import Any
 
 import networkx as nx
 import numpy as np
@@ -18,7 +17,7 @@ from p2pgan.overlay.graph import (
 
 
 @pytest.fixture
-def house() -> Overlay:
+def house():
     """A square d-c-b-a with a roof r over a and b; nodes in an order of their own."""
     graph = nx.Graph()
     graph.add_nodes_from(["d", "c", "b", "a", "r"])
@@ -28,20 +27,20 @@ def house() -> Overlay:
     return Overlay("house", graph)
 
 
-def test_nodes_and_neighbors_are_in_node_order(house: Overlay) -> None:
+def test_nodes_and_neighbors_are_in_node_order(house):
     assert house.nodes == ("d", "c", "b", "a", "r")
     assert house.neighbors("a") == ("d", "b", "r")
     assert house.neighbors("c") == ("d", "b")
 
 
-def test_neighbor_indices_agree_with_neighbors(house: Overlay) -> None:
+def test_neighbor_indices_agree_with_neighbors(house):
     indices = house.neighbor_indices()
     assert indices == ((1, 3), (0, 2), (1, 3, 4), (0, 2, 4), (2, 3))
     for node, peers in zip(house.nodes, indices, strict=True):
         assert tuple(house.nodes[i] for i in peers) == house.neighbors(node)
 
 
-def test_any_graph_becomes_canonical_and_the_given_one_stays() -> None:
+def test_any_graph_becomes_canonical_and_the_given_one_stays():
     given = nx.path_graph(3)
     overlay = Overlay("path", given)
     assert overlay.nodes == ("0", "1", "2")
@@ -50,7 +49,7 @@ def test_any_graph_becomes_canonical_and_the_given_one_stays() -> None:
     assert overlay.neighbors("0") == ("1",)
 
 
-def test_numbers_of_edges_are_known_from_both_ends(house: Overlay) -> None:
+def test_numbers_of_edges_are_known_from_both_ends(house):
     assert house.first(1).edge_numbers("latency_ms") == {}
     graph = nx.path_graph(["a", "b", "c"])
     nx.set_edge_attributes(graph, {("a", "b"): 3.5, ("b", "c"): 0}, "latency_ms")
@@ -58,7 +57,7 @@ def test_numbers_of_edges_are_known_from_both_ends(house: Overlay) -> None:
     assert numbers == {("a", "b"): 3.5, ("b", "a"): 3.5, ("b", "c"): 0, ("c", "b"): 0}
 
 
-def test_an_edge_without_the_number_is_named(house: Overlay) -> None:
+def test_an_edge_without_the_number_is_named(house):
     with pytest.raises(
         OverlayError, match="attribute `latency_ms` of every edge, got none"
     ) as none:
@@ -70,7 +69,7 @@ def test_an_edge_without_the_number_is_named(house: Overlay) -> None:
         Overlay("path", graph).edge_numbers("latency_ms")
 
 
-def test_the_graph_is_frozen(house: Overlay) -> None:
+def test_the_graph_is_frozen(house):
     with pytest.raises(nx.NetworkXError, match="Frozen"):
         house.graph.add_edge("c", "r")
 
@@ -85,13 +84,13 @@ def test_the_graph_is_frozen(house: Overlay) -> None:
         (nx.Graph([((0, 0), (0, 1))]), "a node id"),
     ],
 )
-def test_what_cannot_serve_is_refused(graph: nx.Graph, message: str) -> None:
+def test_what_cannot_serve_is_refused(graph, message):
     with pytest.raises(OverlayError) as caught:
         Overlay("bad", graph)
     assert message in str(caught.value)
 
 
-def test_an_unknown_node_gets_the_nearest_match() -> None:
+def test_an_unknown_node_gets_the_nearest_match():
     overlay = Overlay("pair", nx.Graph([("alice", "bob")]))
     for ask in (overlay.neighbors, overlay.address):
         with pytest.raises(OverlayError, match="`alcie`") as caught:
@@ -100,7 +99,7 @@ def test_an_unknown_node_gets_the_nearest_match() -> None:
         assert caught.value.at == "overlay `pair`"
 
 
-def test_addresses_are_read_and_replaced_by_node(house: Overlay) -> None:
+def test_addresses_are_read_and_replaced_by_node(house):
     moved = house.with_addresses({"b": "tcp://10.0.0.2:5550"})
     assert (moved.address("a"), moved.address("b"), moved.address("c")) == (
         "tcp://127.0.0.1:5550",
@@ -112,7 +111,7 @@ def test_addresses_are_read_and_replaced_by_node(house: Overlay) -> None:
     assert moved.graph.edges["a", "b"] == {"latency_ms": 3.5}
 
 
-def test_wrong_addresses_are_refused(house: Overlay) -> None:
+def test_wrong_addresses_are_refused(house):
     with pytest.raises(OverlayError, match="`here` - at node `b`"):
         house.with_addresses({"b": "here"})
     with pytest.raises(OverlayError, match="`x` - at overlay `house`"):
@@ -121,7 +120,7 @@ def test_wrong_addresses_are_refused(house: Overlay) -> None:
         house.with_addresses({"b": "tcp://127.0.0.1:5550"})
 
 
-def test_first_keeps_order_attributes_and_the_edges_within(house: Overlay) -> None:
+def test_first_keeps_order_attributes_and_the_edges_within(house):
     part = house.first(4)
     assert part.nodes == ("d", "c", "b", "a")
     assert part.neighbors("a") == ("d", "b")
@@ -131,7 +130,7 @@ def test_first_keeps_order_attributes_and_the_edges_within(house: Overlay) -> No
     assert house.first(5) is house
 
 
-def test_a_part_of_a_family_is_none_of_it() -> None:
+def test_a_part_of_a_family_is_none_of_it():
     ring = nx.cycle_graph(6)
     ring.graph["family"] = "ring"
     overlay = Overlay("ring-6", ring)
@@ -139,19 +138,19 @@ def test_a_part_of_a_family_is_none_of_it() -> None:
     assert overlay.first(4).family == ""
 
 
-def test_first_asks_for_nodes_that_are_there(house: Overlay) -> None:
+def test_first_asks_for_nodes_that_are_there(house):
     with pytest.raises(OverlayError, match=r"6 nodes.* 5 - at overlay `house`"):
         house.first(6)
     with pytest.raises(OverlayError, match="at least 1 node, got `0`"):
         house.first(0)
 
 
-def test_a_connected_overlay_passes(house: Overlay) -> None:
+def test_a_connected_overlay_passes(house):
     house.check_connected()
     assert house.components() == [("d", "c", "b", "a", "r")]
 
 
-def test_components_are_named_in_order() -> None:
+def test_components_are_named_in_order():
     graph = nx.Graph([("b", "a"), ("d", "c")])
     graph.add_node("e")
     overlay = Overlay("apart", graph)
@@ -162,7 +161,7 @@ def test_components_are_named_in_order() -> None:
     assert caught.value.hint == "add edges, or pass `--allow-disconnected`"
 
 
-def test_many_and_long_components_are_shortened() -> None:
+def test_many_and_long_components_are_shortened():
     graph = nx.path_graph(30)
     graph.add_nodes_from(range(30, 50))
     with pytest.raises(OverlayError) as caught:
@@ -173,7 +172,7 @@ def test_many_and_long_components_are_shortened() -> None:
     assert len(listed) < 120
 
 
-def test_a_drawn_overlay_in_pieces_hints_at_the_seed() -> None:
+def test_a_drawn_overlay_in_pieces_hints_at_the_seed():
     graph = nx.empty_graph(2)
     graph.graph["family"] = "erdos-renyi:0.1"
     with pytest.raises(OverlayError) as caught:
@@ -181,13 +180,13 @@ def test_a_drawn_overlay_in_pieces_hints_at_the_seed() -> None:
     assert "seed" in caught.value.hint
 
 
-def test_an_overlay_travels_between_processes(house: Overlay) -> None:
+def test_an_overlay_travels_between_processes(house):
     again = pickle.loads(pickle.dumps(house))  # noqa: S301 - our own
     assert again.nodes == house.nodes
     assert again.neighbor_indices() == house.neighbor_indices()
 
 
-def test_without_a_node_the_others_stay_as_they_were(house: Overlay) -> None:
+def test_without_a_node_the_others_stay_as_they_were(house):
     """Also where that leaves several pieces."""
     rest = house.without("b")
     assert rest.nodes == ("d", "c", "a", "r")
@@ -197,14 +196,14 @@ def test_without_a_node_the_others_stay_as_they_were(house: Overlay) -> None:
     assert len(rest.without("d").without("a").components()) == 2
 
 
-def test_a_node_can_be_left_out_only_if_it_is_there_and_not_alone(house: Overlay) -> None:
+def test_a_node_can_be_left_out_only_if_it_is_there_and_not_alone(house):
     with pytest.raises(OverlayError, match="did you mean"):
         Overlay("named", nx.Graph([("hub", "leaf")])).without("hubb")
     with pytest.raises(OverlayError, match="`x` - at overlay"):
         Overlay("alone", nx.empty_graph(["x"])).without("x")
 
 
-def test_a_hub_joins_all_and_all_join_the_hub_alone(house: Overlay) -> None:
+def test_a_hub_joins_all_and_all_join_the_hub_alone(house):
     """What daemons of FL-GAN and MD-GAN see of an overlay."""
     star = house.with_hub("coordinator")
     assert star.nodes == ("coordinator", "d", "c", "b", "a", "r")
@@ -214,17 +213,17 @@ def test_a_hub_joins_all_and_all_join_the_hub_alone(house: Overlay) -> None:
     assert star.without("coordinator").nodes == house.nodes
 
 
-def test_a_hub_is_a_new_node(house: Overlay) -> None:
+def test_a_hub_is_a_new_node(house):
     with pytest.raises(OverlayError, match="node `a` - at overlay"):
         house.with_hub("a")
 
 
 def parts(
-    nodes: list[Any],
-    edges: list[tuple[Any, ...]] = [],  # noqa: B006 - never changed
+    nodes,
+    edges=[],  # noqa: B006 - never changed
     *,
-    directed: bool = False,
-) -> RawGraph:
+    directed=False,
+):
     """Nodes as ids or (id, attributes), edges as (source, target) and maybe attributes."""
     pairs = [node if isinstance(node, tuple) else (node, {}) for node in nodes]
     return RawGraph(
@@ -238,13 +237,13 @@ def parts(
     )
 
 
-def refused(wrong: RawGraph) -> OverlayError:
+def refused(wrong):
     with pytest.raises(OverlayError) as caught:
         assemble(wrong, "file")
     return caught.value
 
 
-def test_ids_become_text_in_the_order_given() -> None:
+def test_ids_become_text_in_the_order_given():
     graph = assemble(parts([2, "b", 1.5, np.int64(7)], [("2", "b"), (1.5, 7)]), "file")
     assert list(graph.nodes) == ["2", "b", "1.5", "7"]
     assert sorted(map(sorted, graph.edges)) == [["1.5", "7"], ["2", "b"]]
@@ -254,7 +253,7 @@ def test_ids_become_text_in_the_order_given() -> None:
 @pytest.mark.parametrize(
     "node", ["", "a/b", "a\\b", "..", ".hidden", " a", "a\t", "a\nb", "x" * 65, True, None, [1, 2]]
 )
-def test_what_is_no_id_is_refused(node: object) -> None:
+def test_what_is_no_id_is_refused(node):
     """Ids name directories of a run: none may climb out of it or be unreadable in a log."""
     error = refused(parts(["fine", node]))
     assert error.at == "n1"
@@ -262,42 +261,42 @@ def test_what_is_no_id_is_refused(node: object) -> None:
 
 
 @pytest.mark.parametrize("node", ["x" * 64, "node 1", "(0, 1)", "Ü-7", "a.b:c@d+e", "-1"])
-def test_ids_may_be_what_people_and_networkx_write(node: str) -> None:
+def test_ids_may_be_what_people_and_networkx_write(node):
     assert list(assemble(parts([node]), "file").nodes) == [node]
 
 
-def test_ids_that_only_differ_in_type_are_the_same() -> None:
+def test_ids_that_only_differ_in_type_are_the_same():
     error = refused(parts(["1", "a", 1]))
     assert "`1`" in error.message
     assert "n0" in error.message
     assert error.at == "n2"
 
 
-def test_no_nodes_are_refused() -> None:
+def test_no_nodes_are_refused():
     error = refused(parts([]))
     assert "no nodes" in error.message
     assert error.at == "file"
 
 
-def test_an_edge_to_nobody_names_the_nearest_node() -> None:
+def test_an_edge_to_nobody_names_the_nearest_node():
     error = refused(parts(["node-1", "node-2"], [("node-1", "nod-2")]))
     assert (error.got, error.at) == ("`nod-2`", "e0")
     assert error.hint == "did you mean `node-2`?"
 
 
-def test_a_self_loop_is_refused() -> None:
+def test_a_self_loop_is_refused():
     error = refused(parts([0, 1], [(0, 1), (1, "1")]))
     assert "`1`" in error.message
     assert error.at == "e1"
 
 
-def test_an_edge_said_twice_alike_counts_once() -> None:
+def test_an_edge_said_twice_alike_counts_once():
     graph = assemble(parts([0, 1], [(0, 1, {"x": 1}), (1, 0, {"x": 1})]), "file")
     assert dict(graph.edges["0", "1"]) == {"x": 1}
     assert graph.number_of_edges() == 1
 
 
-def test_an_edge_said_twice_differently_is_refused() -> None:
+def test_an_edge_said_twice_differently_is_refused():
     error = refused(parts([0, 1], [(0, 1, {"x": 1}), (1, 0, {"x": 2})]))
     assert error.at == "e1"
     assert "at e0" in error.message
@@ -305,7 +304,7 @@ def test_an_edge_said_twice_differently_is_refused() -> None:
     assert "{'x': 2}" in error.message
 
 
-def test_a_directed_graph_must_have_both_directions() -> None:
+def test_a_directed_graph_must_have_both_directions():
     both = [(0, 1), (1, 0), (1, 2), (2, 1)]
     assert assemble(parts([0, 1, 2], both, directed=True), "file").number_of_edges() == 2
     error = refused(parts([0, 1, 2], both[:3], directed=True))
@@ -317,22 +316,22 @@ def test_a_directed_graph_must_have_both_directions() -> None:
     ("name", "value"),
     [("x", float("nan")), ("x", float("inf")), ("x", {1, 2}), ("x", "\ud800"), (3, 1)],
 )
-def test_attributes_must_be_what_json_holds(name: Any, value: object) -> None:
+def test_attributes_must_be_what_json_holds(name, value):
     error = refused(parts([0, (1, {name: value})]))
     assert error.at == "n1"
     assert f"`{name}`" in error.got
 
 
 @pytest.mark.parametrize("name", ["source", "target"])
-def test_attributes_of_edges_must_leave_node_link_its_names(name: str) -> None:
+def test_attributes_of_edges_must_leave_node_link_its_names(name):
     assert f"`{name}` = `9`" in refused(parts([0, 1], [(0, 1, {name: 9})])).got
 
 
-def test_an_attribute_id_of_a_node_is_refused() -> None:
+def test_an_attribute_id_of_a_node_is_refused():
     assert "`id` = `9`" in refused(parts([(0, {"id": 9})])).got
 
 
-def test_addresses_are_checked_and_belong_to_one_node() -> None:
+def test_addresses_are_checked_and_belong_to_one_node():
     assert refused(parts([(0, {"address": "nowhere"})])).at == "n0"
     same = {"address": "tcp://h:1"}
     error = refused(parts([("a", same), ("b", same)]))
@@ -341,12 +340,12 @@ def test_addresses_are_checked_and_belong_to_one_node() -> None:
     assert error.at == "n1"
 
 
-def test_no_address_may_be_said_in_words() -> None:
+def test_no_address_may_be_said_in_words():
     graph = assemble(parts([(0, {"address": None}), (1, {"address": None})]), "file")
     assert len(graph) == 2
 
 
-def test_take_apart_and_assemble_give_the_graph_again() -> None:
+def test_take_apart_and_assemble_give_the_graph_again():
     graph = nx.karate_club_graph()
     again = assemble(take_apart(graph, "karate"), "karate")
     assert {frozenset(map(int, edge)) for edge in again.edges} == set(map(frozenset, graph.edges))
@@ -354,13 +353,13 @@ def test_take_apart_and_assemble_give_the_graph_again() -> None:
     assert again.graph["name"] == "Zachary's Karate Club"
 
 
-def test_take_apart_gives_each_parallel_edge_and_its_place() -> None:
+def test_take_apart_gives_each_parallel_edge_and_its_place():
     graph = nx.MultiGraph([("a", "b"), ("a", "b")])
     found = list(take_apart(graph, "file").edges)
     assert [edge.at for edge in found] == ["file: edge `a` - `b`"] * 2
 
 
-def test_json_text_is_short() -> None:
+def test_json_text_is_short():
     assert json_text([1, None]) == "[1, null]"
     assert json_text({1, 2}) == "set"
     assert len(json_text("x" * 500)) == 80

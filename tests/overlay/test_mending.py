@@ -10,7 +10,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.mending import adjacency_now, overlay_now
 
 
-def overlay(graph: nx.Graph) -> Overlay:
+def overlay(graph):
     return Overlay("base", nx.relabel_nodes(graph, lambda node: f"n{node:02}"))
 
 
@@ -19,7 +19,7 @@ COMPLETE, PAIR = overlay(nx.complete_graph(5)), overlay(nx.path_graph(2))
 
 
 @st.composite
-def connected(draw: st.DrawFn) -> Overlay:
+def connected(draw):
     """A random tree and some edges more."""
     count = draw(st.integers(1, 12))
     graph = nx.Graph()
@@ -39,11 +39,11 @@ arrivals = st.lists(
 )
 
 
-def edges(base: Overlay) -> set[frozenset[str]]:
+def edges(base):
     return {frozenset(edge) for edge in base.graph.edges}
 
 
-def test_while_nobody_comes_or_goes_it_is_the_base() -> None:
+def test_while_nobody_comes_or_goes_it_is_the_base():
     for base in (RING, STAR, COMPLETE, PAIR):
         now = overlay_now(base, [], [])
         assert (now.nodes, edges(now)) == (base.nodes, edges(base))
@@ -51,9 +51,7 @@ def test_while_nobody_comes_or_goes_it_is_the_base() -> None:
 
 @pytest.mark.slow
 @given(base=connected(), joined=arrivals, data=st.data())
-def test_what_was_connected_stays_so(
-    base: Overlay, joined: list[tuple[int, str]], data: st.DataObject
-) -> None:
+def test_what_was_connected_stays_so(base, joined, data):
     """Whoever comes and goes, but for all; and nobody has more links than those lost could give."""
     everybody = [*base.nodes, *(node for _, node in joined)]
     gone = data.draw(st.sets(st.sampled_from(everybody), max_size=len(everybody) - 1))
@@ -67,9 +65,7 @@ def test_what_was_connected_stays_so(
 
 @pytest.mark.slow
 @given(base=connected(), joined=arrivals, data=st.data())
-def test_the_order_in_which_it_is_heard_does_not_matter(
-    base: Overlay, joined: list[tuple[int, str]], data: st.DataObject
-) -> None:
+def test_the_order_in_which_it_is_heard_does_not_matter(base, joined, data):
     gone = data.draw(st.lists(st.sampled_from([*base.nodes, "j0", "j1", "x"]), unique=True))
     one = adjacency_now(base, joined, gone)
     other = adjacency_now(
@@ -80,9 +76,7 @@ def test_the_order_in_which_it_is_heard_does_not_matter(
 
 @pytest.mark.slow
 @given(base=connected(), joined=arrivals)
-def test_who_comes_later_changes_nothing_among_the_earlier(
-    base: Overlay, joined: list[tuple[int, str]]
-) -> None:
+def test_who_comes_later_changes_nothing_among_the_earlier(base, joined):
     before = overlay_now(base, joined, [])
     after = overlay_now(base, [*joined, (4, "late")], [])
     assert after.nodes == (*before.nodes, "late")
@@ -90,37 +84,37 @@ def test_who_comes_later_changes_nothing_among_the_earlier(
 
 
 @pytest.mark.parametrize(("base", "links"), [(RING, 2), (STAR, 2), (COMPLETE, 4), (PAIR, 2)])
-def test_who_comes_has_as_many_links_as_is_usual(base: Overlay, links: int) -> None:
+def test_who_comes_has_as_many_links_as_is_usual(base, links):
     assert len(overlay_now(base, [(1, "new")], []).neighbors("new")) == links
 
 
-def test_with_fewer_earlier_ones_there_are_fewer_links() -> None:
+def test_with_fewer_earlier_ones_there_are_fewer_links():
     now = overlay_now(overlay(nx.empty_graph(1)), [(1, "new"), (2, "newer")], [])
     assert [len(now.neighbors(node)) for node in now.nodes] == [2, 2, 2]
 
 
-def test_arrivals_are_in_the_order_of_their_places_and_then_of_ids() -> None:
+def test_arrivals_are_in_the_order_of_their_places_and_then_of_ids():
     now = overlay_now(RING, [(2, "a"), (1, "c"), (1, "b")], [])
     assert now.nodes[6:] == ("b", "c", "a")
 
 
-def test_the_leaves_of_a_hub_that_is_gone_are_a_path() -> None:
+def test_the_leaves_of_a_hub_that_is_gone_are_a_path():
     now = overlay_now(STAR, [], ["n00"])
     assert sorted(len(now.neighbors(node)) for node in now.nodes) == [1, 1, 2, 2, 2]
 
 
-def test_without_mending_links_only_go() -> None:
+def test_without_mending_links_only_go():
     now = overlay_now(STAR, [], ["n00"], mend=False)
     assert not now.graph.edges
 
 
-def test_ids_that_cannot_be_are_left_out() -> None:
+def test_ids_that_cannot_be_are_left_out():
     """They come from the network."""
     joined = [(1, ".hidden"), (1, "a/b"), (2, "n00"), (3, "x" * 65), (4, "a\nb"), (5, "good")]
     assert overlay_now(RING, joined, ["nobody"]).nodes == (*RING.nodes, "good")
 
 
-def test_edges_of_the_base_keep_what_is_said_of_them() -> None:
+def test_edges_of_the_base_keep_what_is_said_of_them():
     graph = nx.path_graph(["a", "b", "c"])
     graph.edges["a", "b"]["latency_s"] = 0.5
     graph.nodes["a"]["address"] = "tcp://127.0.0.1:5000"
@@ -129,7 +123,7 @@ def test_edges_of_the_base_keep_what_is_said_of_them() -> None:
     assert now.address("a") == "tcp://127.0.0.1:5000"
 
 
-def test_of_two_one_may_stay_alone_and_nobody_is_no_overlay() -> None:
+def test_of_two_one_may_stay_alone_and_nobody_is_no_overlay():
     assert overlay_now(PAIR, [], ["n00"]).nodes == ("n01",)
     assert adjacency_now(PAIR, [], PAIR.nodes) == {}
     with pytest.raises(OverlayError):

@@ -3,7 +3,6 @@ import math
 import networkx as nx
 import numpy as np
 import pytest
-from scipy.sparse import csr_array
 
 from p2pgan.overlay import analysis
 from p2pgan.overlay.analysis import (
@@ -31,9 +30,7 @@ GRAPHS = {
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", GRAPHS)
 @pytest.mark.parametrize("is_factored", [True, False])
-def test_the_gap_is_that_of_all_eigenvalues(
-    name: str, is_factored: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_gap_is_that_of_all_eigenvalues(name, is_factored, monkeypatch):
     if not is_factored:
         monkeypatch.setattr(analysis, "CYCLES_MAX", -1)
         monkeypatch.setattr(analysis, "FACTOR_COST_MAX", -1)
@@ -43,18 +40,18 @@ def test_the_gap_is_that_of_all_eigenvalues(
     assert sparse_gap(w_NN) == (pytest.approx(spectral_gap(dense_NN), rel=1e-5), True)
 
 
-def ring(nodes: int) -> tuple[csr_array, float]:
+def ring(nodes):
     w_NN = sparse_metropolis_hastings(Overlay("ring", nx.cycle_graph(nodes)))
     return w_NN, 4 / 3 * math.sin(math.pi / nodes) ** 2
 
 
 @pytest.mark.slow
-def test_a_long_ring_has_its_closed_form() -> None:
+def test_a_long_ring_has_its_closed_form():
     w_NN, gap = ring(5000)
     assert sparse_gap(w_NN) == (pytest.approx(gap, rel=1e-6), True)
 
 
-def test_an_unfinished_iteration_gives_an_upper_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unfinished_iteration_gives_an_upper_bound(monkeypatch):
     for name in ("CYCLES_MAX", "FACTOR_COST_MAX", "LANCZOS_COST_MAX"):
         monkeypatch.setattr(analysis, name, -1)
     w_NN, gap = ring(2000)
@@ -63,7 +60,7 @@ def test_an_unfinished_iteration_gives_an_upper_bound(monkeypatch: pytest.Monkey
     assert gap < found.value < 1e-3
 
 
-def test_a_ring_that_lanczos_does_not_finish_is_factored(monkeypatch) -> None:
+def test_a_ring_that_lanczos_does_not_finish_is_factored(monkeypatch):
     monkeypatch.setattr(analysis, "STEPS_BEFORE_FACTORING", 10)
     monkeypatch.setattr(analysis, "LANCZOS_COST_MAX", 0)
     w_NN, gap = ring(100)

@@ -23,7 +23,7 @@ GRAPHS = [
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("graph", GRAPHS)
-def test_figures_are_those_of_networkx(graph: nx.Graph, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_figures_are_those_of_networkx(graph, monkeypatch):
     monkeypatch.setattr(analysis, "ROWS_AT_ONCE", 50)
     adjacency_NN, longest = adjacency(Overlay("graph", graph)), nx.diameter(graph)
     assert clustering(adjacency_NN) == pytest.approx(nx.average_clustering(graph), abs=1e-12)
@@ -37,7 +37,7 @@ def test_figures_are_those_of_networkx(graph: nx.Graph, monkeypatch: pytest.Monk
 
 @pytest.mark.slow
 @pytest.mark.parametrize("graph", [nx.star_graph(4), nx.cycle_graph(7), nx.lollipop_graph(4, 2)])
-def test_rumors_take_as_long_as_when_rounds_are_played(graph: nx.Graph) -> None:
+def test_rumors_take_as_long_as_when_rounds_are_played(graph):
     overlay, rng, trials = Overlay("graph", graph), np.random.default_rng(0), 600
     played = [naive_rounds(overlay, int(rng.integers(len(graph))), rng) for _ in range(trials)]
     drawn = push_times(adjacency(overlay), rng, trials)
@@ -48,11 +48,11 @@ def test_rumors_take_as_long_as_when_rounds_are_played(graph: nx.Graph) -> None:
 @pytest.mark.parametrize(
     ("graph", "longest"), [(nx.cycle_graph(7), 3), (nx.lollipop_graph(3, 4), 5)]
 )
-def test_as_many_edges_as_nodes_make_a_ring_only_if_no_node_has_three(graph, longest) -> None:
+def test_as_many_edges_as_nodes_make_a_ring_only_if_no_node_has_three(graph, longest):
     assert diameter(adjacency(Overlay("graph", graph))) == (longest, True)
 
 
-def test_a_diameter_that_the_sweeps_miss_is_searched_for_or_called_a_bound(monkeypatch) -> None:
+def test_a_diameter_that_the_sweeps_miss_is_searched_for_or_called_a_bound(monkeypatch):
     adjacency_NN = adjacency(Overlay("path", nx.Graph([(0, 1), (0, 2), (1, 3), (2, 4)])))
     monkeypatch.setattr(analysis, "SWEEPS", 1)  # from the middle
     assert diameter(adjacency_NN) == (4, True)
@@ -60,7 +60,7 @@ def test_a_diameter_that_the_sweeps_miss_is_searched_for_or_called_a_bound(monke
     assert diameter(adjacency_NN) == (2, False)
 
 
-def test_a_rumor_on_a_path_of_three_takes_three_rounds_on_average() -> None:
+def test_a_rumor_on_a_path_of_three_takes_three_rounds_on_average():
     """The middle needs 1 + 2 rounds for both ends; an end needs 1, and the middle then 2."""
     times = push_times(adjacency(Overlay("path", nx.path_graph(3))), np.random.default_rng(0), 100)
     assert min(times) == 2

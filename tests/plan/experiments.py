@@ -3,27 +3,24 @@
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.errors import P2PGanError
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 
 NOWHERE = Path("no-data-needed")
 
 
-def experiment(**settings: Any) -> LoadedPlan:
-    defaults: dict[str, Any] = {"nodes": 3, "iterations": 40, "score": ScoreConfig(samples=50)}
+def experiment(**settings):
+    defaults = {"nodes": 3, "iterations": 40, "score": ScoreConfig(samples=50)}
     return prepare(RunConfig(**defaults | settings), NOWHERE)
 
 
-def complaint(kind: type[P2PGanError], **settings: Any) -> str:
+def complaint(kind, **settings):
     with pytest.raises(kind) as caught:
         experiment(**settings)
     assert "\n" not in str(caught.value)
@@ -33,7 +30,7 @@ def complaint(kind: type[P2PGanError], **settings: Any) -> str:
 _usual = cache(experiment)
 
 
-def unchecked(**settings: Any) -> LoadedPlan:
+def unchecked(**settings):
     """Returns the usual experiment with other settings, without preparing or checking it again."""
     config = msgspec.structs.replace(_usual().config, **settings)
     return replace(_usual(), config=config, algorithm=algorithm(config.algorithm))

@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -16,7 +15,6 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, over_budget, with_noise
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.validation import check_privacy
 from p2pgan.sim.lockstep.run import simulate
@@ -24,8 +22,8 @@ from p2pgan.sim.lockstep.run import simulate
 NOISY = PrivacyConfig(noise=2.0)
 
 
-def config(**settings: Any) -> RunConfig:
-    defaults: dict[str, Any] = {
+def config(**settings):
+    defaults = {
         "nodes": 3,
         "images": 60,
         "iterations": 4,
@@ -38,11 +36,11 @@ def config(**settings: Any) -> RunConfig:
 
 
 @pytest.fixture(scope="module")
-def experiment() -> LoadedPlan:
+def experiment():
     return prepare(config(), Path())
 
 
-def test_a_batch_has_images_of_the_own_shard_where_it_says_so(experiment: LoadedPlan) -> None:
+def test_a_batch_has_images_of_the_own_shard_where_it_says_so(experiment):
     batches = experiment.batches(experiment.nodes)
     assert isinstance(batches, PrivateBatches)
     images = torch.from_numpy(experiment.dataset.images).float() / 127.5 - 1
@@ -59,7 +57,7 @@ def test_a_batch_has_images_of_the_own_shard_where_it_says_so(experiment: Loaded
     assert len(set(sizes)) > 3, "batches of one size are no Poisson samples"
 
 
-def test_a_node_draws_the_same_alone_and_among_others(experiment: LoadedPlan) -> None:
+def test_a_node_draws_the_same_alone_and_among_others(experiment):
     """Daemon and simulator; what is beside a smaller batch has no part in it."""
     together, alone = experiment.batches(experiment.nodes), experiment.batches(["1"])
     for ours, own in zip(together([0, 1], 5), alone([0], 5), strict=True):
@@ -68,9 +66,7 @@ def test_a_node_draws_the_same_alone_and_among_others(experiment: LoadedPlan) ->
         torch.testing.assert_close(ours.images[1][there], own.images[0], rtol=0, atol=0)
 
 
-def test_who_knows_the_seed_of_the_run_knows_nothing_of_a_secret_one(
-    experiment: LoadedPlan,
-) -> None:
+def test_who_knows_the_seed_of_the_run_knows_nothing_of_a_secret_one(experiment):
     known, hidden = (
         next(iter(one.batches(["0"])([0], 1)))
         for one in (experiment, replace(experiment, secret=7))
@@ -83,16 +79,14 @@ def test_who_knows_the_seed_of_the_run_knows_nothing_of_a_secret_one(
 
 
 @pytest.mark.parametrize(("is_split", "noise", "steps"), [(False, 2.0, 30), (True, 1.0, 10)])
-def test_several_steps_on_one_batch_are_one_with_less_noise(
-    is_split: bool, noise: float, steps: int
-) -> None:
+def test_several_steps_on_one_batch_are_one_with_less_noise(is_split, noise, steps):
     price = PrivacyCost(NOISY, batch=4, steps=4 if is_split else 3, is_split=is_split)
     assert price.spending(20, 10) == Spending(noise=noise, rate=0.2, steps=steps)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["gossip", "md-gan"])
-def test_a_wanted_epsilon_becomes_noise(algorithm: str) -> None:
+def test_a_wanted_epsilon_becomes_noise(algorithm):
     asked = config(
         algorithm=algorithm,
         privacy=PrivacyConfig(epsilon=5.0),
@@ -107,9 +101,7 @@ def test_a_wanted_epsilon_becomes_noise(algorithm: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["gossip", "fl-gan", "md-gan", "centralised"])
-def test_every_system_keeps_to_the_terms_and_says_what_it_cost(
-    algorithm: str, tmp_path: Path
-) -> None:
+def test_every_system_keeps_to_the_terms_and_says_what_it_cost(algorithm, tmp_path):
     settings = config(algorithm=algorithm, md=SplitConfig(batches=1))
     done = simulate(settings, Path(), tmp_path / "run", lambda simulation: None)
     shard = 60 if algorithm == "centralised" else 20
@@ -131,7 +123,7 @@ def test_every_system_keeps_to_the_terms_and_says_what_it_cost(
         ({"robust": RobustConfig(score_gate=3.0)}, "robust.score_gate"),
     ],
 )
-def test_what_lets_images_out_past_the_noise_is_refused(settings: dict[str, Any], at: str) -> None:
+def test_what_lets_images_out_past_the_noise_is_refused(settings, at):
     asked = config(**settings)
     with pytest.raises(ConfigError) as caught:
         check_privacy(asked, model(asked.model or "mlp-digits"))
@@ -149,7 +141,7 @@ def test_what_lets_images_out_past_the_noise_is_refused(settings: dict[str, Any]
 @pytest.mark.parametrize("budget", [None, 9.0])
 def test_a_target_epsilon_becomes_the_noise_for_all_releases_and_the_budget(
     monkeypatch, settings, rate, steps, factor, budget
-) -> None:
+):
     noises = {(5.0, 1e-5, rate, steps): 3.0}
     monkeypatch.setattr("p2pgan.gan.privacy.noise_for", lambda *asked: noises[asked])
     privacy, train = PrivacyConfig(epsilon=5.0, budget=budget), TrainConfig(discriminator_steps=4)
@@ -158,11 +150,11 @@ def test_a_target_epsilon_becomes_the_noise_for_all_releases_and_the_budget(
     assert PrivacyCost.of(result).spending(20, 4) == Spending(noise=3.0, rate=rate, steps=steps)
 
 
-def test_the_smallest_shard_sets_the_epsilon_of_a_run(experiment: LoadedPlan, monkeypatch) -> None:
+def test_the_smallest_shard_sets_the_epsilon_of_a_run(experiment, monkeypatch):
     monkeypatch.setattr(PrivacyCost, "epsilon", lambda _, shard, iterations: iterations / shard)
     uneven = replace(experiment, shards={**experiment.shards, "1": experiment.shards["1"][:5]})
     assert (uneven.epsilon(40), uneven.epsilon(40, "0")) == (40 / 5, 40 / 20)
 
 
-def test_the_suggested_budget_is_rounded_up() -> None:
+def test_the_suggested_budget_is_rounded_up():
     assert "privacy.budget=1.24`" in over_budget(1.231, config()).hint

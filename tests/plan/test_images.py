@@ -1,7 +1,6 @@
 """Images that only one node has: a daemon and a simulation read the same."""
 
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -13,11 +12,10 @@ from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig, ScoreConfig, SiteConfig, TrainConfig
-from p2pgan.errors import ConfigError, DataError, P2PGanError
+from p2pgan.errors import ConfigError, DataError
 from p2pgan.overlay.files import write
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.images import place_of
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare, prepare_all
 from p2pgan.types import NETS
 from tests.sites import CLASSES, write_sites
@@ -26,31 +24,31 @@ NOWHERE = Path("no-data-needed")
 
 
 @pytest.fixture(scope="module")
-def sites(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def sites(tmp_path_factory):
     return write_sites(tmp_path_factory.mktemp("sites"))
 
 
-def config(**settings: Any) -> RunConfig:
-    usual: dict[str, Any] = {"model": "mlp-digits", "iterations": 20, "device": "cpu"}
+def config(**settings):
+    usual = {"model": "mlp-digits", "iterations": 20, "device": "cpu"}
     return RunConfig(**usual | {"score": ScoreConfig(samples=20)} | settings)
 
 
-def simulated(sites: Path, **settings: Any) -> LoadedPlan:
+def simulated(sites, **settings):
     return prepare(config(dataset=f"sites:{sites}", **settings), NOWHERE)
 
 
-def daemon(sites: Path, node: str, **settings: Any) -> LoadedPlan:
+def daemon(sites, node, **settings):
     return prepare(config(data=str(sites / node), nodes=3, **settings), NOWHERE)
 
 
-def complaint(kind: type[P2PGanError], settings: RunConfig) -> str:
+def complaint(kind, settings):
     with pytest.raises(kind) as caught:
         prepare(settings, NOWHERE)
     assert "\n" not in str(caught.value)
     return str(caught.value)
 
 
-def test_every_image_is_in_the_shard_or_the_tests_of_its_node(sites: Path) -> None:
+def test_every_image_is_in_the_shard_or_the_tests_of_its_node(sites):
     experiment = simulated(sites)
     assert len(experiment.nodes) == 3
     for node, (name, labels) in zip(experiment.nodes, CLASSES.items(), strict=True):
@@ -63,7 +61,7 @@ def test_every_image_is_in_the_shard_or_the_tests_of_its_node(sites: Path) -> No
 
 
 @pytest.mark.parametrize("conditional", [False, True])
-def test_a_daemon_has_what_a_simulation_gives_its_node(sites: Path, conditional: bool) -> None:
+def test_a_daemon_has_what_a_simulation_gives_its_node(sites, conditional):
     train = TrainConfig(conditional=conditional)
     together = simulated(sites, train=train)
     classes = together.config.classes
@@ -86,13 +84,13 @@ def test_a_daemon_has_what_a_simulation_gives_its_node(sites: Path, conditional:
         assert alone.score(vector, node) == together.score(vector, node)
 
 
-def test_a_pooled_run_has_the_images_of_all(sites: Path) -> None:
+def test_a_pooled_run_has_the_images_of_all(sites):
     experiment = simulated(sites, algorithm="centralised")
     (shard,), (tests,) = experiment.shards.values(), experiment.tests.values()
     assert len(shard) + len(tests) == 150
 
 
-def test_nothing_of_the_result_tells_where_the_images_are(sites: Path) -> None:
+def test_nothing_of_the_result_tells_where_the_images_are(sites):
     experiment = daemon(sites, "a")
     text = msgspec.json.encode(experiment.config).decode()
     assert experiment.config.dataset == "own"
@@ -100,7 +98,7 @@ def test_nothing_of_the_result_tells_where_the_images_are(sites: Path) -> None:
     assert "digit-" not in text
 
 
-def test_agreed_classes_decide_labels_and_outputs(sites: Path) -> None:
+def test_agreed_classes_decide_labels_and_outputs(sites):
     names = ("digit-3", "digit-2", "digit-1", "digit-0")
     train = TrainConfig(conditional=True)
     experiment = daemon(sites, "a", classes=names, train=train)
@@ -112,7 +110,7 @@ def test_agreed_classes_decide_labels_and_outputs(sites: Path) -> None:
     assert like.classes_told == experiment.classes_told
 
 
-def test_an_overlay_file_names_the_classes(sites: Path, tmp_path: Path) -> None:
+def test_an_overlay_file_names_the_classes(sites, tmp_path):
     import networkx as nx
 
     graph = nx.complete_graph(3)
@@ -123,8 +121,8 @@ def test_an_overlay_file_names_the_classes(sites: Path, tmp_path: Path) -> None:
     assert set(experiment.dataset.labels.tolist()) == {3, 2}
 
 
-def test_a_shard_smaller_than_a_batch_is_told_of(sites: Path) -> None:
-    told: list[str] = []
+def test_a_shard_smaller_than_a_batch_is_told_of(sites):
+    told = []
     experiment = prepare(
         config(data=str(sites / "c"), nodes=3, batch_size=64), NOWHERE, told.append
     )
@@ -139,7 +137,7 @@ def test_a_shard_smaller_than_a_batch_is_told_of(sites: Path) -> None:
 
 
 @pytest.mark.slow
-def test_own_images_count_by_their_number_in_a_plain_mean(sites: Path) -> None:
+def test_own_images_count_by_their_number_in_a_plain_mean(sites):
     experiment = simulated(sites)
     sizes = [len(shard) for shard in experiment.shards.values()]
     assert [experiment.counted(node) for node in experiment.nodes] == sizes
@@ -156,7 +154,7 @@ def test_own_images_count_by_their_number_in_a_plain_mean(sites: Path) -> None:
     assert simulated(sites, exchange=alike).architecture != experiment.architecture
 
 
-def test_what_needs_all_images_in_one_place_is_refused(sites: Path) -> None:
+def test_what_needs_all_images_in_one_place_is_refused(sites):
     place = f"sites:{sites}"
     assert "--partition" in complaint(ConfigError, config(dataset=place, partition="by-class"))
     assert "--images" in complaint(ConfigError, config(dataset=place, images=10))
@@ -165,7 +163,7 @@ def test_what_needs_all_images_in_one_place_is_refused(sites: Path) -> None:
     assert "--data" in complaint(ConfigError, config(dataset="own"))
 
 
-def test_sites_are_dealt_out_by_name_or_else_in_order(tmp_path: Path) -> None:
+def test_sites_are_dealt_out_by_name_or_else_in_order(tmp_path):
     folder = write_sites(tmp_path, {"10": (0,), "9": (1,)}, count=20)
     settings = config(dataset=f"sites:{folder}")
     assert place_of(settings, ("0", "1"), "0") == str(folder / "9")

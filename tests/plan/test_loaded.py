@@ -3,7 +3,6 @@
 import dataclasses
 import os
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -23,14 +22,14 @@ from p2pgan.types import NETS
 from tests.plan.experiments import NOWHERE, complaint, experiment
 
 
-def test_open_settings_are_resolved() -> None:
+def test_open_settings_are_resolved():
     config = experiment(nodes=None, iterations=3000).config
     assert (config.nodes, config.model, config.batch_size) == (10, "mlp-digits", 16)
     assert (config.exchange_every, config.exchange_epochs) == (20, None)
     assert config.device == "auto"
 
 
-def test_what_was_resolved_prepares_the_same_again() -> None:
+def test_what_was_resolved_prepares_the_same_again():
     """`run.toml` given back as `--config` is the same run."""
     first = experiment(exchange_epochs=0.3, partition="dirichlet:2")
     again = prepare(first.config, NOWHERE)
@@ -38,7 +37,7 @@ def test_what_was_resolved_prepares_the_same_again() -> None:
     assert all(np.array_equal(again.shards[node], first.shards[node]) for node in first.nodes)
 
 
-def test_a_node_alone_trains_as_in_company() -> None:
+def test_a_node_alone_trains_as_in_company():
     """A daemon's node has the shard, initial weights, batches and latents of the simulator's."""
     prepared = experiment(nodes=4, seed=5)
     together = prepared.cohort(prepared.nodes)
@@ -53,7 +52,7 @@ def test_a_node_alone_trains_as_in_company() -> None:
         assert own.g[0] == pytest.approx(losses.g[index], abs=1e-4)
 
 
-def test_all_start_with_the_same_weights_and_no_shared_memory() -> None:
+def test_all_start_with_the_same_weights_and_no_shared_memory():
     cohort = experiment().cohort(["0", "1"])
     for net in NETS:
         first, second = cohort.vectors[net]
@@ -62,7 +61,7 @@ def test_all_start_with_the_same_weights_and_no_shared_memory() -> None:
         assert not torch.equal(first, second)
 
 
-def test_moments_that_travel_begin_at_0_behind_the_network() -> None:
+def test_moments_that_travel_begin_at_0_behind_the_network():
     plain, travel = (
         experiment(exchange=ExchangeConfig(moments=moments)).initial_rows(2)
         for moments in ("stay", "travel")
@@ -75,7 +74,7 @@ def test_moments_that_travel_begin_at_0_behind_the_network() -> None:
 
 
 @pytest.mark.parametrize("moments", ["stay", "travel"])
-def test_a_generator_and_its_running_mean_start_alike_and_part(moments: Any) -> None:
+def test_a_generator_and_its_running_mean_start_alike_and_part(moments):
     """The networks train as if nobody kept a mean of them, and are exchanged without it."""
     exchange = ExchangeConfig(moments=moments)
     plain, other = (
@@ -96,8 +95,8 @@ def test_a_generator_and_its_running_mean_start_alike_and_part(moments: Any) -> 
 
 
 @pytest.mark.parametrize("init", ["he", "glorot"])
-def test_the_seed_and_the_scheme_decide_the_initial_weights(init: Any) -> None:
-    def generator(seed: int, scheme: Any) -> torch.Tensor:
+def test_the_seed_and_the_scheme_decide_the_initial_weights(init):
+    def generator(seed, scheme):
         prepared = experiment(seed=seed, train=TrainConfig(init=scheme))
         return prepared.cohort(["0"]).vectors["G"][0]
 
@@ -106,7 +105,7 @@ def test_the_seed_and_the_scheme_decide_the_initial_weights(init: Any) -> None:
     assert not torch.equal(generator(1, "he"), generator(1, "glorot"))
 
 
-def test_batches_are_the_shards_images_as_floats() -> None:
+def test_batches_are_the_shards_images_as_floats():
     """Each node's own stream decides which; a block asks for its nodes only."""
     prepared = experiment()
     dataset, rng = prepared.dataset, np.random.default_rng
@@ -122,19 +121,19 @@ def test_batches_are_the_shards_images_as_floats() -> None:
 class CountingSampler:
     """A sampler of one image a batch that notes what it was asked for."""
 
-    def __init__(self) -> None:
-        self.asked: list[int] = []
+    def __init__(self):
+        self.asked = []
 
-    def take(self, count: int) -> np.ndarray:
+    def take(self, count):
         start = sum(self.asked)
         self.asked.append(count)
         return np.arange(start, start + count)[:, None]
 
 
-def test_a_long_round_draws_its_batches_in_portions() -> None:
+def test_a_long_round_draws_its_batches_in_portions():
     """A round of millions of iterations must not fill the memory with indices."""
-    dataset: Any = experiment().dataset
-    sampler: Any = CountingSampler()
+    dataset = experiment().dataset
+    sampler = CountingSampler()
     count = 2 * BATCHES_AT_ONCE + 1
     batches = ShardBatches(dataset, [sampler], torch.device("cpu"))
     labels = [int(batch.labels_NB) for batch in batches(range(1), count)]
@@ -143,18 +142,18 @@ def test_a_long_round_draws_its_batches_in_portions() -> None:
 
 
 @pytest.mark.parametrize(("epochs", "every"), [(1.0, 33), (0.5, 17), (2.0, 67), (1e-6, 1)])
-def test_epochs_become_iterations_of_the_mean_shard(epochs: float, every: int) -> None:
+def test_epochs_become_iterations_of_the_mean_shard(epochs, every):
     """1600 training images on 3 nodes are 533 each, 33 batches of 16."""
     assert experiment(exchange_epochs=epochs).exchange_every == every
 
 
-def test_epochs_of_unequal_shards_are_common_to_all() -> None:
+def test_epochs_of_unequal_shards_are_common_to_all():
     unequal = experiment(exchange_epochs=1.0, partition="quantity:2", seed=1)
     assert len({len(shard) for shard in unequal.shards.values()}) > 1
     assert unequal.exchange_every == 33
 
 
-def test_fewer_images_are_dealt_to_all_nodes() -> None:
+def test_fewer_images_are_dealt_to_all_nodes():
     experiment = prepare(RunConfig(nodes=4, images=200, seed=3), Path("unused"))
     assert len(experiment.dataset.images) == 200
     assert sorted(np.concatenate(list(experiment.shards.values())).tolist()) == list(range(200))
@@ -164,14 +163,14 @@ def test_fewer_images_are_dealt_to_all_nodes() -> None:
     assert (again.dataset.images == experiment.dataset.images).all()
 
 
-def test_too_many_nodes_are_refused_before_an_overlay_is_made() -> None:
+def test_too_many_nodes_are_refused_before_an_overlay_is_made():
     """A complete overlay of a billion nodes would never be finished."""
     text = complaint(DataError, nodes=10**9)
     assert "at most 100 nodes, so that each gets a batch of 16" in text
     assert len(experiment(nodes=100).shards) == 100
 
 
-def test_a_batch_larger_than_the_data_blames_the_batch() -> None:
+def test_a_batch_larger_than_the_data_blames_the_batch():
     text = complaint(DataError, nodes=2, batch_size=1601)
     assert "got `1601` - at --batch-size" in text
 
@@ -188,23 +187,23 @@ def test_a_batch_larger_than_the_data_blames_the_batch() -> None:
         ({"score": ScoreConfig(scorer="digit")}, "digits"),
     ],
 )
-def test_unknown_names_come_with_the_nearest(settings: dict[str, Any], nearest: str) -> None:
+def test_unknown_names_come_with_the_nearest(settings, nearest):
     assert f"(hint: did you mean `{nearest}`?)" in complaint(P2PGanError, **settings)
 
 
-def test_a_model_of_other_images() -> None:
+def test_a_model_of_other_images():
     text = complaint(ConfigError, model="mlp-mnist")
     assert "(1, 28, 28) - at --model" in text
     assert "try `mlp-digits`" in text
 
 
-def test_a_scorer_of_other_images() -> None:
+def test_a_scorer_of_other_images():
     text = complaint(ConfigError, score=ScoreConfig(scorer="mnist"))
     assert " - at score.scorer" in text
 
 
 @pytest.mark.slow
-def test_batch_norm_needs_more_than_one_image() -> None:
+def test_batch_norm_needs_more_than_one_image():
     data_dir = Path(os.environ.get("P2PGAN_DATA_DIR", "/nonexistent"))
     if not (data_dir / "mnist").is_dir():
         pytest.skip("no `mnist` in P2PGAN_DATA_DIR")
@@ -213,11 +212,11 @@ def test_batch_norm_needs_more_than_one_image() -> None:
         prepare(config, data_dir)
 
 
-def test_a_model_without_classes_cannot_be_conditional() -> None:
+def test_a_model_without_classes_cannot_be_conditional():
     assert "train.conditional" in complaint(ConfigError, train=TrainConfig(conditional=True))
 
 
-def test_a_disconnected_overlay(tmp_path: Path) -> None:
+def test_a_disconnected_overlay(tmp_path):
     path = tmp_path / "two.edges"
     path.write_text("a b\nc d\n")
     text = complaint(OverlayError, overlay=str(path), nodes=None)
@@ -227,7 +226,7 @@ def test_a_disconnected_overlay(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(torch.cuda.is_available(), reason="there is a CUDA device")
-def test_cuda_without_a_device() -> None:
+def test_cuda_without_a_device():
     assert "--device cpu" in complaint(ConfigError, device="cuda")
 
 
@@ -247,11 +246,11 @@ def test_cuda_without_a_device() -> None:
         ({"exchange": ExchangeConfig(moments="travel")}, False),
     ],
 )
-def test_the_architecture_says_who_can_exchange(settings: dict[str, Any], same: bool) -> None:
+def test_the_architecture_says_who_can_exchange(settings, same):
     assert (experiment().architecture == experiment(**settings).architecture) is same
 
 
-def test_the_architecture_of_another_model_differs() -> None:
+def test_the_architecture_of_another_model_differs():
     """Conditional networks have the vectors of unconditional ones, but expect other latents."""
     plain = experiment()
     train = TrainConfig(conditional=True)
@@ -265,7 +264,7 @@ def test_the_architecture_of_another_model_differs() -> None:
 
 
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="no CUDA device")
-def test_a_round_on_a_gpu_never_waits_for_it() -> None:
+def test_a_round_on_a_gpu_never_waits_for_it():
     """Batches, latents and steps are queued ahead; one value read back would drain the queue."""
     cohort = experiment(device="cuda").cohort(["0", "1", "2"])
     cohort.train(2)  # kernels are loaded, memory is taken

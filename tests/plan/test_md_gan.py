@@ -2,7 +2,6 @@
 
 import dataclasses
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -13,7 +12,7 @@ from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.judges import Opinion
-from p2pgan.gan.model import Model, Network
+from p2pgan.gan.model import Network
 from p2pgan.gan.models import MODELS, model
 from p2pgan.mixing.coordinator import first_places
 from p2pgan.plan.md_gan import Parties, Payloads
@@ -24,8 +23,8 @@ DIGITS = model("mlp-digits")
 P = DIGITS.discriminator.size
 
 
-def parties(**settings: Any) -> Parties:
-    defaults: dict[str, Any] = {
+def parties(**settings):
+    defaults = {
         "algorithm": "md-gan",
         "nodes": 4,
         "iterations": 40,
@@ -35,7 +34,7 @@ def parties(**settings: Any) -> Parties:
 
 
 @pytest.fixture
-def narrow(monkeypatch: pytest.MonkeyPatch) -> Model:
+def narrow(monkeypatch):
     """A second model for the same images."""
     layers = DIGITS.discriminator.layers
     network = Network((*layers[:2], *layers[4:]))
@@ -44,18 +43,18 @@ def narrow(monkeypatch: pytest.MonkeyPatch) -> Model:
     return other
 
 
-def test_there_is_one_discriminator_per_worker_unless_somebody_says() -> None:
+def test_there_is_one_discriminator_per_worker_unless_somebody_says():
     assert parties().discriminators == 4
     assert parties(md=SplitConfig(discriminators=3)).discriminators == 3
 
 
-def test_batches_are_counted_on_the_discriminators() -> None:
+def test_batches_are_counted_on_the_discriminators():
     assert parties(nodes=10).batches == 3
     assert parties(nodes=10, md=SplitConfig(discriminators=3)).batches == 1
     assert parties(md=SplitConfig(batches=4)).batches == 4
 
 
-def test_feedback_on_the_same_images_is_made_one_by_the_rule() -> None:
+def test_feedback_on_the_same_images_is_made_one_by_the_rule():
     """Slots 0, 2 and 4 judge the second of two batches, 1 and 3 the first; 5 is silent."""
     given = parties(nodes=6, md=SplitConfig(batches=2), robust=RobustConfig(generator="median"))
     values = [1.0, 5.0, 2.0, 5.0, 1e30]
@@ -67,18 +66,18 @@ def test_feedback_on_the_same_images_is_made_one_by_the_rule() -> None:
 
 
 @pytest.mark.parametrize(("batches", "own"), [(1, 1), (2, 2), (4, 2)])
-def test_who_is_served_alone_gets_as_many_batches_as_it_needs(batches: int, own: int) -> None:
+def test_who_is_served_alone_gets_as_many_batches_as_it_needs(batches, own):
     assert parties(md=SplitConfig(batches=batches)).own_batches == own
 
 
-def test_architectures_are_dealt_in_turn(narrow: Model) -> None:
+def test_architectures_are_dealt_in_turn(narrow):
     dealt = parties(md=SplitConfig(models=("mlp-digits", "narrow")))
     assert [dealt.model(slot).name for slot in range(4)] == ["mlp-digits", "narrow"] * 2
     assert dealt.network(1).size < dealt.network(0).size
     assert [parties().model(slot) for slot in range(2)] == [DIGITS] * 2
 
 
-def test_discriminators_begin_different_or_the_same() -> None:
+def test_discriminators_begin_different_or_the_same():
     """With Adam's moments, still 0, behind the network."""
     different = parties()
     rows = torch.cat([different.discriminator_row(slot) for slot in range(3)])
@@ -91,12 +90,12 @@ def test_discriminators_begin_different_or_the_same() -> None:
     assert torch.equal(rows[0], rows[2])
 
 
-def test_a_discriminator_does_not_depend_on_how_many_there_are() -> None:
+def test_a_discriminator_does_not_depend_on_how_many_there_are():
     """A daemon makes its own alone."""
     assert torch.equal(parties().discriminator_row(1), parties(nodes=9).discriminator_row(1))
 
 
-def test_the_generator_begins_as_that_of_the_other_systems() -> None:
+def test_the_generator_begins_as_that_of_the_other_systems():
     """The same seed under several algorithms starts from the same generator."""
     row = parties(seed=3).generator_row()
     size = DIGITS.generator.size
@@ -107,7 +106,7 @@ def test_the_generator_begins_as_that_of_the_other_systems() -> None:
     assert torch.equal(with_mean, torch.cat([row, row], 1))
 
 
-def test_the_running_mean_follows_the_generator() -> None:
+def test_the_running_mean_follows_the_generator():
     prepared = parties(train=TrainConfig(ema=0.9))
     row = prepared.generator_row()
     source, size = prepared.source(row), DIGITS.generator.size
@@ -120,12 +119,12 @@ def test_the_running_mean_follows_the_generator() -> None:
     torch.testing.assert_close(moved[0, size:], 0.9 * moved[0, :size], rtol=1e-2, atol=1e-6)
 
 
-def test_the_game_is_as_configured() -> None:
+def test_the_game_is_as_configured():
     game = parties(train=TrainConfig(loss="hinge", discriminator_steps=3)).game
     assert (game.loss.name, game.discriminator_steps, game.conditional) == ("hinge", 3, False)
 
 
-def test_places_are_drawn_from_the_coordinators_stream() -> None:
+def test_places_are_drawn_from_the_coordinators_stream():
     """Each time from its start, so that whoever asks first changes nothing."""
     prepared = parties(nodes=9, md=SplitConfig(discriminators=3), seed=2)
     places = [first_places(prepared.plan.nodes, 3, prepared.draws()) for _ in range(2)]
@@ -134,7 +133,7 @@ def test_places_are_drawn_from_the_coordinators_stream() -> None:
 
 @pytest.mark.parametrize("largest", [0.5, 1.0, 7.0])
 @pytest.mark.parametrize("classes", [0, 1000])
-def test_bytes_are_the_nearest_level_and_labels_exact(largest: float, classes: int) -> None:
+def test_bytes_are_the_nearest_level_and_labels_exact(largest, classes):
     """27 values, which do not fill whole words."""
     layout = Payloads((3, 1, 3, 3), classes, 1.0, has_bytes=True)
     images = torch.rand(2, *layout.shape, generator=torch.Generator().manual_seed(0)) * 2 - 1
@@ -154,7 +153,7 @@ def test_bytes_are_the_nearest_level_and_labels_exact(largest: float, classes: i
 
 
 @pytest.mark.parametrize("value", [np.nan, np.inf, -np.inf])
-def test_bytes_do_not_hide_a_diverged_batch(value: float) -> None:
+def test_bytes_do_not_hide_a_diverged_batch(value):
     images = torch.zeros(2, 3, 1, 3, 3)
     images[1, 0, 0, 0, 0] = value
     got = Payloads((3, 1, 3, 3), 0, 1.0, has_bytes=True).as_received(images)

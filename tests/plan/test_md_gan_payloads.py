@@ -1,7 +1,5 @@
 """Images, labels, feedback and discriminators as bytes."""
 
-from typing import Any
-
 import msgspec
 import numpy as np
 import pytest
@@ -20,12 +18,12 @@ SHAPE = (3, 1, 2, 2)
 CPU = torch.device("cpu")
 
 
-def random(*shape: int) -> torch.Tensor:
+def random(*shape):
     return torch.from_numpy(np.random.default_rng(1).normal(size=shape).astype("f4"))
 
 
 @pytest.mark.parametrize("classes", [0, 10])
-def test_batches_come_as_they_were_sent(classes: int) -> None:
+def test_batches_come_as_they_were_sent(classes):
     layout = Payloads(SHAPE, classes, 1.0)
     images = random(2, *SHAPE)
     labels = torch.tensor([[1, 9, 0], [4, 4, 2]])
@@ -39,7 +37,7 @@ def test_batches_come_as_they_were_sent(classes: int) -> None:
         assert torch.equal(judged.labels_NB[0], labels[0])
 
 
-def test_a_class_that_there_is_not_does_not_end_the_worker() -> None:
+def test_a_class_that_there_is_not_does_not_end_the_worker():
     layout = Payloads(SHAPE, 10, 1.0)
     part = np.r_[np.zeros(12), [-3, 1e9, 5]].astype("<f4").tobytes()
     learnt, _ = layout.batches(part + part, CPU)
@@ -47,7 +45,7 @@ def test_a_class_that_there_is_not_does_not_end_the_worker() -> None:
     assert learnt.labels_NB.max() <= 9
 
 
-def test_whole_feedback_comes_as_it_was_sent() -> None:
+def test_whole_feedback_comes_as_it_was_sent():
     layout, feedback = Payloads(SHAPE, 0, 1.0), random(*SHAPE)
     data = layout.feedback(Opinion(feedback))
     assert len(data) == layout.feedback_bytes == 4 * 12
@@ -57,7 +55,7 @@ def test_whole_feedback_comes_as_it_was_sent() -> None:
 
 
 @pytest.mark.parametrize("share", [1.0, 0.5])
-def test_logits_go_before_the_feedback(share: float) -> None:
+def test_logits_go_before_the_feedback(share):
     layout, feedback = Payloads(SHAPE, 0, share, logits=True), Opinion(random(*SHAPE), random(3))
     data = layout.feedback(feedback)
     assert len(data) == layout.feedback_bytes == 4 * (3 + 12)
@@ -70,7 +68,7 @@ def test_logits_go_before_the_feedback(share: float) -> None:
     assert torch.equal(received.gradient[sent], feedback.gradient[sent])
 
 
-def test_a_share_of_the_feedback_is_its_largest_values() -> None:
+def test_a_share_of_the_feedback_is_its_largest_values():
     layout, feedback = Payloads(SHAPE, 0, 0.25), random(*SHAPE)
     data = layout.feedback(Opinion(feedback))
     assert len(data) == layout.feedback_bytes == 4 * 2 * 3
@@ -82,21 +80,21 @@ def test_a_share_of_the_feedback_is_its_largest_values() -> None:
 
 
 @pytest.mark.parametrize("positions", [[0, 1, 12], [-1, 1, 2], [1, 1, 2], [2, 1, 0], [0.5, 1, 2]])
-def test_positions_that_make_no_sense_are_refused(positions: list[float]) -> None:
+def test_positions_that_make_no_sense_are_refused(positions):
     layout = Payloads(SHAPE, 0, 0.25)
     data = np.array([1, 2, 3, *positions], dtype="<f4").tobytes()
     with pytest.raises(RemoteProtocolError, match="below 12 - at feedback"):
         layout.received(data, CPU)
 
 
-def test_huge_positions_are_refused() -> None:
+def test_huge_positions_are_refused():
     layout = Payloads(SHAPE, 0, 0.25)
     data = np.array([1, 2, 3, 0, 1, 3e38], dtype="<f4").tobytes()
     with pytest.raises(RemoteProtocolError):
         layout.received(data, CPU)
 
 
-def test_words_are_a_copy() -> None:
+def test_words_are_a_copy():
     vector = random(5)
     data = words(vector)
     vector.zero_()
@@ -104,7 +102,7 @@ def test_words_are_a_copy() -> None:
     numbers(data).zero_()
 
 
-def test_sizes_follow_from_the_run(tmp_path: Any) -> None:
+def test_sizes_follow_from_the_run(tmp_path):
     """As the formulas of the thesis have them: two batches there, one back, theta between two."""
     config = RunConfig(algorithm="md-gan", nodes=4, batch_size=10, device="cpu")
     parties = Parties(prepare(config, tmp_path))

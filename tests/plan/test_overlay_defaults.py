@@ -2,7 +2,6 @@
 
 import math
 import random
-from pathlib import Path
 
 import networkx as nx
 import pytest
@@ -19,19 +18,19 @@ from p2pgan.overlay.properties import link_values
 from p2pgan.sim.virtual.run import physics_of, prepared, simulate
 
 
-def written(graph: nx.Graph, path: Path) -> str:
+def written(graph, path):
     files.write(Overlay("net", graph), path)
     return str(path)
 
 
-def settings(overlay: str | None, *typed: str, file: Path | None = None) -> tuple[RunConfig, str]:
-    said: list[str] = []
+def settings(overlay, *typed, file=None):
+    said = []
     sources = Sources({"overlay": overlay}, file, typed)
     return choose_settings(Request.of(sources, "virtual"), said.append).config, "\n".join(said)
 
 
 @pytest.fixture
-def measured(tmp_path: Path) -> str:
+def measured(tmp_path):
     graph = nx.complete_graph("abcd")
     graph.edges["a", "b"].update(loss="1")
     graph.edges["c", "d"].update(latency_ms=50, bandwidth_mbps=1)
@@ -40,7 +39,7 @@ def measured(tmp_path: Path) -> str:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_any_stated_properties_are_simulated(seed: int, tmp_path: Path) -> None:
+def test_any_stated_properties_are_simulated(seed, tmp_path):
     rng, graph = random.Random(seed), nx.cycle_graph("abcde")
     for edge in graph.edges.values():
         stated = {"latency_ms": rng.uniform(1, 90), "bandwidth_mbps": rng.uniform(1, 9), "loss": 1}
@@ -57,41 +56,41 @@ def test_any_stated_properties_are_simulated(seed: int, tmp_path: Path) -> None:
         assert [one.at_s for one in arrivals] == pytest.approx([] if "loss" in edge else [took_s])
 
 
-def test_a_run_with_a_dead_link_ends(measured: str, tmp_path: Path) -> None:
+def test_a_run_with_a_dead_link_ends(measured, tmp_path):
     config, _ = settings(measured, "virtual.train=none", "exchange.draw=pairs", "iterations=100")
     assert simulate(config, tmp_path, tmp_path / "run").summary["virtual"]["duration_s"] >= 50
 
 
-def test_settings_win_even_at_their_plain_values(measured: str) -> None:
+def test_settings_win_even_at_their_plain_values(measured):
     plain = ("latency_s='0'", "bandwidth_mbps=unlimited", "loss=0", "iteration_s=0.01")
     assert settings(measured, *(f"virtual.{one}" for one in plain))[0].virtual == VirtualConfig()
     assert settings(measured, "virtual.preset=extreme")[0].virtual.loss != "overlay"
 
 
-def test_a_loss_may_be_a_number_in_text() -> None:
+def test_a_loss_may_be_a_number_in_text():
     assert Sources({}, environment={"P2PGAN_VIRTUAL__LOSS": "0.5"}).config().virtual.loss == 0.5
 
 
-def test_stored_settings_change_only_with_a_new_overlay(measured: str, tmp_path: Path) -> None:
+def test_stored_settings_change_only_with_a_new_overlay(measured, tmp_path):
     stored = tmp_path / "run.toml"
     stored.write_text(to_toml(RunConfig(overlay=measured), run={"name": "old"}))
     assert settings(None, file=stored)[0].virtual == VirtualConfig()
     assert settings(measured, file=stored)[0].virtual.speeds == "overlay"
 
 
-def test_a_run_says_what_it_leaves_out(measured: str) -> None:
+def test_a_run_says_what_it_leaves_out(measured):
     config, said = settings(measured, "algorithm=fl-gan")
     assert config.virtual.loss == 0
     assert "`virtual.latency_s`, `virtual.loss`" in said
 
 
 @pytest.mark.parametrize("loss", [5, -0.1, "high", True])
-def test_a_bad_value_names_its_edge(loss: object, tmp_path: Path) -> None:
+def test_a_bad_value_names_its_edge(loss, tmp_path):
     with pytest.raises(OverlayError, match=r"from 0 to 1 as `loss`.* edge `a` - `b`"):
         settings(written(nx.Graph([("a", "b", {"loss": loss})]), tmp_path / "net.json"))
 
 
-def test_a_run_says_that_one_time_replaces_the_measured_ones(measured: str) -> None:
+def test_a_run_says_that_one_time_replaces_the_measured_ones(measured):
     assert "virtual.speeds=overlay" in settings(measured, "virtual.iteration_s=2")[1]
     assert (
         "replaces" not in settings(measured, "virtual.iteration_s=2", "virtual.speeds=overlay")[1]
@@ -100,7 +99,7 @@ def test_a_run_says_that_one_time_replaces_the_measured_ones(measured: str) -> N
 
 @pytest.mark.parametrize("text", ["1,000", "high", "-1"])
 @pytest.mark.parametrize("name", ["loss", "iteration_s"])
-def test_odd_text_is_refused_only_where_it_is_used(name: str, text: str, tmp_path: Path) -> None:
+def test_odd_text_is_refused_only_where_it_is_used(name, text, tmp_path):
     graph = nx.Graph([("a", "b", {name: text})])
     graph.nodes["a"][name] = text
     path = written(graph, tmp_path / "net.json")
@@ -112,7 +111,7 @@ def test_odd_text_is_refused_only_where_it_is_used(name: str, text: str, tmp_pat
 
 
 @pytest.mark.parametrize("is_measured", [False, True])
-def test_a_run_in_virtual_time_keeps_its_tuned_defaults(measured: str, is_measured: bool) -> None:
+def test_a_run_in_virtual_time_keeps_its_tuned_defaults(measured, is_measured):
     sources = Sources({"overlay": measured if is_measured else "ring"})
     config = choose_settings(Request.of(sources, "virtual"), print).config
     tuned = choose_settings(Request.of(sources, "lockstep"), print).config

@@ -3,7 +3,6 @@
 import math
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import networkx as nx
 import pytest
@@ -16,19 +15,18 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import classes_of, overlay_of
 from p2pgan.plan.prepare import prepare
-from p2pgan.sim.virtual.standin import StandIn, stand_in
+from p2pgan.sim.virtual.standin import stand_in
 from p2pgan.types import NETS
 from tests.plan.experiments import unchecked
 
 
-def made_up(**settings: Any) -> StandIn:
+def made_up(**settings):
     return stand_in(RunConfig(**{"nodes": 4, "device": "cpu", **settings}))
 
 
-def real(name: str, **settings: Any) -> LoadedPlan:
+def real(name, **settings):
     config = RunConfig(algorithm=name, **{"nodes": 4, "device": "cpu", **settings})
     return prepare(config, Path("no-data-needed"))
 
@@ -36,7 +34,7 @@ def real(name: str, **settings: Any) -> LoadedPlan:
 @pytest.mark.parametrize(
     ("iterations", "every", "rounds"), [(40, 10, 4), (41, 10, 5), (9, 10, 1), (10, 10, 1)]
 )
-def test_the_last_round_may_be_shorter(iterations: int, every: int, rounds: int) -> None:
+def test_the_last_round_may_be_shorter(iterations, every, rounds):
     design = made_up(iterations=iterations, exchange_every=every)
     assert (design.exchange_every, design.rounds) == (every, rounds)
 
@@ -51,9 +49,7 @@ def test_the_last_round_may_be_shorter(iterations: int, every: int, rounds: int)
         (None, 100, [10 * n for n in range(1, 11)]),
     ],
 )
-def test_scores_are_due_now_and_then_and_at_the_end(
-    every: int | None, rounds: int, scored: list[int]
-) -> None:
+def test_scores_are_due_now_and_then_and_at_the_end(every, rounds, scored):
     design = made_up(iterations=10 * rounds, exchange_every=10, score=ScoreConfig(every=every))
     assert [r for r in range(1, rounds + 1) if design.is_scored(r)] == scored
     assert design.is_scored(rounds + 1), "rounds of a last step count on"
@@ -69,17 +65,17 @@ def test_scores_are_due_now_and_then_and_at_the_end(
     ],
     ids=["gossip", "fl-gan", "md-gan", "md-gan with 3"],
 )
-def test_so_many_train_in_a_round(design: Any, count: int) -> None:
+def test_so_many_train_in_a_round(design, count):
     assert design.round_nodes == count
 
 
-def test_a_generator_is_everybody_s_or_the_coordinator_s() -> None:
+def test_a_generator_is_everybody_s_or_the_coordinator_s():
     assert made_up().generators == ("0", "1", "2", "3")
     assert real("fl-gan").generators == ("0", "1", "2", "3")
     assert real("md-gan").generators == ("coordinator",)
 
 
-def test_moments_stay_where_nothing_is_exchanged() -> None:
+def test_moments_stay_where_nothing_is_exchanged():
     exchange = ExchangeConfig(moments="travel")
     assert real("gossip", exchange=exchange).moments("G") == "travel"
     assert real("standalone", exchange=exchange).moments("G") == "stay"
@@ -87,7 +83,7 @@ def test_moments_stay_where_nothing_is_exchanged() -> None:
     assert (asking.moments("G"), asking.moments("D")) == ("travel", "stay")
 
 
-def test_networks_that_change_places_have_periods_of_their_own() -> None:
+def test_networks_that_change_places_have_periods_of_their_own():
     swap = SwapConfig(every=2, average_every=3, moments="reset")
     design = real("gossip-swap", swap=swap)
     assert [design.exchanged(round_) for round_ in range(5)] == [NETS, (), ("D",), ("G",), ("D",)]
@@ -98,15 +94,15 @@ def test_networks_that_change_places_have_periods_of_their_own() -> None:
 # -- overlays --------------------------------------------------------------------------------------
 
 
-def overlay(name: str, **settings: Any) -> Overlay:
+def overlay(name, **settings):
     return overlay_of(RunConfig(algorithm=name, **settings), algorithm(name))
 
 
-def test_all_in_one_place_is_one_node() -> None:
+def test_all_in_one_place_is_one_node():
     assert overlay("centralised", nodes=7, overlay="ring").nodes == ("0",)
 
 
-def test_the_overlay_comes_from_the_seed() -> None:
+def test_the_overlay_comes_from_the_seed():
     one, again, other = (
         overlay("gossip", nodes=30, overlay="small-world", seed=seed) for seed in (1, 1, 2)
     )
@@ -114,34 +110,34 @@ def test_the_overlay_comes_from_the_seed() -> None:
 
 
 @pytest.fixture
-def star(tmp_path: Path) -> str:
+def star(tmp_path):
     """A file of a coordinator with three workers."""
     path = tmp_path / "star.json"
     files.write(Overlay("three", nx.empty_graph(["a", "b", "c"])).with_hub("coordinator"), path)
     return str(path)
 
 
-def test_a_coordinator_in_a_file_is_no_worker(star: str) -> None:
+def test_a_coordinator_in_a_file_is_no_worker(star):
     assert overlay("fl-gan", nodes=None, overlay=star).nodes == ("a", "b", "c")
     assert overlay("fl-gan", nodes=2, overlay=star).nodes == ("a", "b")
 
 
-def test_without_a_coordinator_it_is_a_node_as_any_other(star: str) -> None:
+def test_without_a_coordinator_it_is_a_node_as_any_other(star):
     assert "coordinator" in overlay("gossip", nodes=None, overlay=star).nodes
 
 
-def test_an_overlay_that_is_not_there_is_named() -> None:
+def test_an_overlay_that_is_not_there_is_named():
     with pytest.raises(OverlayError):
         overlay("gossip", nodes=3, overlay="none.json")
 
 
-def changed(settings: dict[str, Any]) -> LoadedPlan:
+def changed(settings):
     plan = unchecked()
     config = with_settings(plan.config, settings)
     return replace(plan, config=config, algorithm=algorithm(config.algorithm))
 
 
-def test_a_time_limit_bounds_the_rounds_that_a_peer_can_claim() -> None:
+def test_a_time_limit_bounds_the_rounds_that_a_peer_can_claim():
     timed, counted = (
         unchecked(minutes=2, exchange_every=10),
         unchecked(iterations=41, exchange_every=10),
@@ -153,7 +149,7 @@ def test_a_time_limit_bounds_the_rounds_that_a_peer_can_claim() -> None:
 @pytest.mark.parametrize(
     ("minutes", "every", "times"), [(2, None, 7), (2, 3, 0), (2, 0, 0), (None, None, 0)]
 )
-def test_a_timed_run_scores_by_the_clock_unless_rounds_are_given(minutes, every, times) -> None:
+def test_a_timed_run_scores_by_the_clock_unless_rounds_are_given(minutes, every, times):
     assert unchecked(minutes=minutes, score=ScoreConfig(every=every, times=7)).timed_scores == times
 
 
@@ -171,7 +167,7 @@ def test_a_timed_run_scores_by_the_clock_unless_rounds_are_given(minutes, every,
         ({"dataset": "own", "algorithm": "standalone"}, False),
     ],
 )
-def test_sites_count_by_their_images_unless_peers_are_distrusted(settings, counts) -> None:
+def test_sites_count_by_their_images_unless_peers_are_distrusted(settings, counts):
     assert changed(settings).counts_samples is counts
 
 
@@ -183,14 +179,14 @@ def test_sites_count_by_their_images_unless_peers_are_distrusted(settings, count
         ("standalone", "noise", "", ""),
     ],
 )
-def test_attackers_need_exchanges_and_only_free_riders_are_idle(name, kind, hostile, idle) -> None:
+def test_attackers_need_exchanges_and_only_free_riders_are_idle(name, kind, hostile, idle):
     plan = changed({"algorithm": name, "attack.kind": kind, "attack.members": ["1"]})
     assert (plan.attackers, plan.idle) == ({*hostile}, {*idle})
     assert {*plan.nodes} - {*plan.honest} == {n for n in plan.nodes if plan.liar(n)} == {*hostile}
 
 
-def test_peers_compare_the_order_of_classes_only_if_they_train_on_labels() -> None:
-    def told(classes: str, conditional: bool) -> str:
+def test_peers_compare_the_order_of_classes_only_if_they_train_on_labels():
+    def told(classes, conditional):
         return changed({"classes": classes, "train.conditional": conditional}).classes_told
 
     assert told("a,b", True) == told("a,b", True) != told("b,a", True)
@@ -198,8 +194,8 @@ def test_peers_compare_the_order_of_classes_only_if_they_train_on_labels() -> No
 
 
 @pytest.mark.parametrize("classes", [["a", "a"], ["a", ""], ["a", 1], "ab"])
-def test_an_overlay_file_must_list_distinct_class_names(tmp_path: Path, classes: Any) -> None:
-    def declared(names: Any) -> tuple[str, ...]:
+def test_an_overlay_file_must_list_distinct_class_names(tmp_path, classes):
+    def declared(names):
         graph = nx.Graph([("0", "1")], classes=names)
         files.write(Overlay("pair", graph), tmp_path / "pair.json")
         return classes_of(str(tmp_path / "pair.json"))
@@ -220,5 +216,5 @@ def test_an_overlay_file_must_list_distinct_class_names(tmp_path: Path, classes:
         ({"algorithm": "gossip-samples"}, {"algorithm": "gossip-samples", "replay.images": 7}),
     ],
 )
-def test_peers_that_would_mix_differently_do_not_connect(first, second) -> None:
+def test_peers_that_would_mix_differently_do_not_connect(first, second):
     assert changed(first).architecture != changed(second).architecture

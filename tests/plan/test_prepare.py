@@ -1,8 +1,6 @@
 """A coordinator's experiment, with images and without."""
 
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -12,31 +10,30 @@ from p2pgan.config.training import JudgesConfig, PrivacyConfig, TrainConfig
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.errors import ConfigError
 from p2pgan.node.roles import check_algorithm
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import device_of, prepare, with_worker
 from tests.sites import write_sites
 
 SYSTEMS = ("fl-gan", "md-gan")
 
 
-def config(**settings: Any) -> RunConfig:
+def config(**settings):
     usual = {"algorithm": "fl-gan", "nodes": 3, "model": "mlp-digits", "device": "cpu"}
     return RunConfig(**{**usual, **settings})
 
 
-def coordinator(say: Callable[[str], None] = lambda line: None, **settings: Any) -> LoadedPlan:
+def coordinator(say=lambda line: None, **settings):
     return prepare(config(**settings), Path("nowhere"), say, is_coordinator=True)
 
 
 @pytest.fixture(scope="module")
-def sites(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def sites(tmp_path_factory):
     return write_sites(tmp_path_factory.mktemp("sites"))
 
 
 @pytest.mark.parametrize("algorithm", SYSTEMS)
 @pytest.mark.parametrize("dataset", ["mnist", "folder:scans", "own"])
-def test_a_coordinator_needs_no_images(algorithm: str, dataset: str) -> None:
-    said: list[str] = []
+def test_a_coordinator_needs_no_images(algorithm, dataset):
+    said = []
     found = coordinator(said.append, algorithm=algorithm, dataset=dataset, model=None)
     assert not found.scoring.can_score
     assert [line for line in said if "does not score" in line] == said != []
@@ -46,9 +43,9 @@ def test_a_coordinator_needs_no_images(algorithm: str, dataset: str) -> None:
 
 
 @pytest.mark.parametrize("algorithm", SYSTEMS)
-def test_it_agrees_with_workers_that_bring_their_own(algorithm: str, sites: Path) -> None:
+def test_it_agrees_with_workers_that_bring_their_own(algorithm, sites):
     worker = prepare(config(algorithm=algorithm, data=str(sites / "a")), Path("nowhere"))
-    own: Any = {"dataset": "own"}, {"data": str(sites / "b")}, {"dataset": f"sites:{sites}"}
+    own = {"dataset": "own"}, {"data": str(sites / "b")}, {"dataset": f"sites:{sites}"}
     for images in own:
         found = coordinator(algorithm=algorithm, **images)
         assert found.architecture == worker.architecture
@@ -56,21 +53,21 @@ def test_it_agrees_with_workers_that_bring_their_own(algorithm: str, sites: Path
         assert found.size_of("0") is None, "what others have, they say"
 
 
-def test_with_the_data_set_it_is_as_all_others() -> None:
+def test_with_the_data_set_it_is_as_all_others():
     found = coordinator(dataset="digits")
     assert found.scoring.can_score
     assert found.size_of("0") == len(found.shards["0"]) > 0
 
 
-def test_a_worker_needs_them() -> None:
+def test_a_worker_needs_them():
     with pytest.raises(MissingDataError):
         prepare(config(dataset="mnist", model=None), Path("nowhere"))
 
 
-def test_what_cannot_be_known_without_images_is_refused() -> None:
+def test_what_cannot_be_known_without_images_is_refused():
     with pytest.raises(ConfigError, match="exchange-every"):
         coordinator(dataset="mnist", model=None, exchange_epochs=1.0)
-    odds: dict[str, Any] = {"judges": JudgesConfig(rule="odds"), "md": SplitConfig(moves=False)}
+    odds = {"judges": JudgesConfig(rule="odds"), "md": SplitConfig(moves=False)}
     with pytest.raises(ConfigError, match=r"judges\.rule"):
         coordinator(dataset="own", algorithm="md-gan", **odds)
     with pytest.raises(ConfigError, match="classes"):
@@ -80,14 +77,14 @@ def test_what_cannot_be_known_without_images_is_refused() -> None:
         check_algorithm(found)
 
 
-def test_nobody_knows_what_privacy_has_cost_unknown_images() -> None:
+def test_nobody_knows_what_privacy_has_cost_unknown_images():
     """A worker's ledger does."""
     train = TrainConfig(loss="nonsaturating")
     found = coordinator(dataset="own", train=train, privacy=PrivacyConfig(epsilon=5.0))
     assert found.epsilon(100) is None
 
 
-def test_a_late_worker_takes_the_last_shard_of_a_larger_split() -> None:
+def test_a_late_worker_takes_the_last_shard_of_a_larger_split():
     begun, larger = coordinator(), coordinator(nodes=5)
     joined = with_worker(begun, "late", 2)
     assert joined.shards["late"].tolist() == larger.shards["4"].tolist()
@@ -105,7 +102,7 @@ def test_a_late_worker_takes_the_last_shard_of_a_larger_split() -> None:
         ("cuda:2", 2, ""),
     ],
 )
-def test_the_device_must_be_among_the_gpus(monkeypatch, asked, gpus, device) -> None:
+def test_the_device_must_be_among_the_gpus(monkeypatch, asked, gpus, device):
     monkeypatch.setattr("torch.cuda.is_available", lambda: gpus > 0)
     monkeypatch.setattr("torch.cuda.device_count", lambda: gpus)
     monkeypatch.setattr("torch.cuda.current_device", lambda: 0)

@@ -1,7 +1,6 @@
 """Scores, quality and votes of a run, which repeat and leave the training alone."""
 
 import math
-from typing import Any
 
 import numpy as np
 import pytest
@@ -19,7 +18,7 @@ from p2pgan.types import NETS
 from tests.plan.experiments import complaint, experiment
 
 
-def test_scoring_does_not_disturb_training() -> None:
+def test_scoring_does_not_disturb_training():
     prepared = experiment()
     scored, plain = prepared.cohort(["0", "1"]), prepared.cohort(["0", "1"])
     for _ in range(2):
@@ -31,7 +30,7 @@ def test_scoring_does_not_disturb_training() -> None:
         assert torch.equal(scored.vectors[net], plain.vectors[net])
 
 
-def test_a_diverged_generator_scores_nothing() -> None:
+def test_a_diverged_generator_scores_nothing():
     """Training that blows up must not end the run of all others."""
     prepared = experiment()
     vector = prepared.cohort(["0"]).vectors["G"][0]
@@ -46,13 +45,13 @@ def test_a_diverged_generator_scores_nothing() -> None:
     ("count", "measured"),
     [(1, "0"), (2, "0 8"), (3, "0 4 8"), (4, "0 3 5 8"), (9, "0 1 2 3 4 5 6 7 8"), (50, None)],
 )
-def test_measured_nodes_are_spread_evenly(count: int, measured: str | None) -> None:
+def test_measured_nodes_are_spread_evenly(count, measured):
     prepared = experiment(nodes=9, score=ScoreConfig(samples=50, final_nodes=count))
     expected = list(prepared.nodes) if measured is None else measured.split()
     assert prepared.scoring.measured_nodes == expected
 
 
-def test_measuring_does_not_disturb_training_and_repeats() -> None:
+def test_measuring_does_not_disturb_training_and_repeats():
     prepared = experiment(score=ScoreConfig(samples=50, final_samples=60))
     measured, plain = prepared.cohort(["0", "1"]), prepared.cohort(["0", "1"])
     for cohort in (measured, plain):
@@ -68,7 +67,7 @@ def test_measuring_does_not_disturb_training_and_repeats() -> None:
         assert torch.equal(measured.vectors[net], plain.vectors[net])
 
 
-def test_real_images_are_of_better_quality_than_untrained_generators() -> None:
+def test_real_images_are_of_better_quality_than_untrained_generators():
     prepared = experiment(score=ScoreConfig(samples=50, final_samples=200))
     untrained = prepared.scoring.quality(prepared.cohort(["0"]).vectors["G"][0], "0")
     real = prepared.scoring.quality_real()
@@ -80,14 +79,14 @@ def test_real_images_are_of_better_quality_than_untrained_generators() -> None:
     assert 0 < real.nearest < untrained.nearest
 
 
-def test_nearest_images_are_of_the_whole_training_set() -> None:
+def test_nearest_images_are_of_the_whole_training_set():
     """Copies of training images, wherever they lie in it, are found out."""
     prepared = experiment(score=ScoreConfig(samples=50, final_samples=200))
     images = torch.from_numpy(to_float(prepared.dataset.images[-200:]))
     assert prepared.scoring.yardstick.quality(images).nearest == 0
 
 
-def test_real_images_are_in_random_order() -> None:
+def test_real_images_are_in_random_order():
     """Precision, recall and nearest images take the first of them only."""
     prepared = experiment(score=ScoreConfig(samples=50, final_samples=1000))
     chosen, whole = prepared.scoring.yardstick.test_MCHW, to_float(prepared.dataset.test_images)
@@ -95,7 +94,7 @@ def test_real_images_are_in_random_order() -> None:
     assert np.array_equal(np.sort(chosen.numpy(), axis=0), np.sort(whole, axis=0))
 
 
-def test_a_vote_rests_on_the_judges_shard_alone() -> None:
+def test_a_vote_rests_on_the_judges_shard_alone():
     """By a naive computation, and the same again whatever else is judged meanwhile."""
     prepared = experiment(partition="by-class:4")
     cohort = prepared.cohort(["0", "1"])
@@ -115,11 +114,11 @@ def test_a_vote_rests_on_the_judges_shard_alone() -> None:
     assert vote == pytest.approx(wanted, rel=1e-3)
 
 
-def test_a_judge_looks_at_its_shard_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_judge_looks_at_its_shard_once(monkeypatch):
     prepared = experiment()
-    scored: list[int] = []
+    scored = []
 
-    def count(scorer: Any, images_KCHW: torch.Tensor) -> Any:
+    def count(scorer, images_KCHW):
         scored.append(len(images_KCHW))
         return reference(scorer, images_KCHW)
 
@@ -132,17 +131,17 @@ def test_a_judge_looks_at_its_shard_once(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 @pytest.mark.parametrize(("final", "nodes"), [("agree", 1), ("average", 100), ("none", 100)])
-def test_shards_of_one_image_do_where_nobody_judges(final: Any, nodes: int) -> None:
+def test_shards_of_one_image_do_where_nobody_judges(final, nodes):
     assert len(experiment(final=final, nodes=nodes, images=100, batch_size=1).shards) == nodes
 
 
-def test_a_shard_that_nobody_can_judge_on_is_refused_before_the_training() -> None:
+def test_a_shard_that_nobody_can_judge_on_is_refused_before_the_training():
     text = complaint(DataError, final="agree", nodes=51, images=100, batch_size=1)
     assert "at least 2 images per node" in text
     assert "at node 49, with `final=agree`" in text
 
 
-def test_a_diverged_generator_gets_the_worst_vote() -> None:
+def test_a_diverged_generator_gets_the_worst_vote():
     prepared = experiment()
     vector = prepared.cohort(["0"]).vectors["G"][0]
     vector[5] = float("inf")

@@ -1,8 +1,6 @@
 """FID against everybody's test images: by sums that nodes add up, and with all in one place."""
 
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -11,32 +9,31 @@ import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig, ScoreConfig, SiteConfig
-from p2pgan.data.datasets import Dataset, load
+from p2pgan.data.datasets import load
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import Reference, activations, score
 from p2pgan.gan.scoring.sums import Sums, everybody, images_min, noisy, reach
 from p2pgan.pixels import to_float
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.virtual.run import simulate
 from tests.protocol.sharing.sharers import COMPLETE, Sharers
 from tests.sites import write_sites
 
-CLASSES: Mapping[str, tuple[int, ...]] = {"a": (0, 1, 2, 3), "b": (4, 5, 6), "c": (7, 8, 9)}
+CLASSES = {"a": (0, 1, 2, 3), "b": (4, 5, 6), "c": (7, 8, 9)}
 """Digits of each node."""
 
 
 @pytest.fixture(scope="module")
-def digits() -> Dataset:
+def digits():
     return load("digits", Path("no-data-needed"))
 
 
-def images_of(data: Dataset, labels: tuple[int, ...]) -> torch.Tensor:
+def images_of(data, labels):
     return torch.from_numpy(to_float(data.images[np.isin(data.labels, labels)]))
 
 
 @pytest.mark.slow
-def test_gossiped_statistics_give_the_fid_of_all_images_in_one_place(digits: Dataset) -> None:
+def test_gossiped_statistics_give_the_fid_of_all_images_in_one_place(digits):
     """Within 1 %, by the machines that daemons have."""
     scorer = load_scorer("digits")
     features = {
@@ -59,18 +56,18 @@ def test_gossiped_statistics_give_the_fid_of_all_images_in_one_place(digits: Dat
             assert found.fid_all == pytest.approx(found.fid, rel=0.01)
 
 
-def test_nobody_knows_everybody_without_totals() -> None:
+def test_nobody_knows_everybody_without_totals():
     assert everybody(()) is None
 
 
 @pytest.fixture(scope="module")
-def sites(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def sites(tmp_path_factory):
     classes = {"a": (0, 1), "b": (2, 3), "c": (4, 5)}
     return write_sites(tmp_path_factory.mktemp("sites"), classes, count=80)
 
 
-def config(sites: Path, **settings: Any) -> RunConfig:
-    usual: dict[str, Any] = {
+def config(sites, **settings):
+    usual = {
         "dataset": f"sites:{sites}",
         "model": "mlp-digits",
         "iterations": 60,
@@ -82,13 +79,13 @@ def config(sites: Path, **settings: Any) -> RunConfig:
     return RunConfig(**usual | settings)
 
 
-def all_in_one_place(experiment: LoadedPlan) -> Reference:
+def all_in_one_place(experiment):
     images = torch.from_numpy(to_float(experiment.dataset.test_images))
     return Reference.of(activations(experiment.scoring.scorer, images)[1])
 
 
 @pytest.mark.slow
-def test_a_simulation_adds_up_what_its_nodes_would_share(sites: Path) -> None:
+def test_a_simulation_adds_up_what_its_nodes_would_share(sites):
     experiment = prepare(config(sites), Path())
     known = experiment.scoring.shared_reference
     assert known is not None
@@ -98,8 +95,8 @@ def test_a_simulation_adds_up_what_its_nodes_would_share(sites: Path) -> None:
     torch.testing.assert_close(known.real.covariance_FF, whole.covariance_FF, rtol=1e-4, atol=1e-4)
 
 
-def test_a_node_with_few_test_images_shares_none(tmp_path: Path) -> None:
-    said: list[str] = []
+def test_a_node_with_few_test_images_shares_none(tmp_path):
+    said = []
     experiment = prepare(config(write_sites(tmp_path)), Path(), said.append)
     for node, line in zip(experiment.nodes, said[-3:], strict=True):
         count = len(experiment.tests[node])
@@ -110,21 +107,21 @@ def test_a_node_with_few_test_images_shares_none(tmp_path: Path) -> None:
     assert experiment.scoring.shared_reference is None
 
 
-def test_it_can_be_turned_off(sites: Path) -> None:
+def test_it_can_be_turned_off(sites):
     score_config = ScoreConfig(samples=20, scorer="digits", shared=False)
     experiment = prepare(config(sites, score=score_config), Path())
     assert not experiment.sums_bytes
     assert experiment.scoring.shared_reference is None
 
 
-def test_where_all_have_the_same_test_images_there_is_nothing_to_share() -> None:
+def test_where_all_have_the_same_test_images_there_is_nothing_to_share():
     experiment = prepare(RunConfig(nodes=3, device="cpu", iterations=1), Path())
     assert not experiment.sums_bytes
     assert experiment.scoring.shared_reference is None
 
 
 @pytest.mark.slow
-def test_machines_in_virtual_time_find_the_same(sites: Path, tmp_path: Path) -> None:
+def test_machines_in_virtual_time_find_the_same(sites, tmp_path):
     asked = config(sites, iterations=300)
     found = simulate(asked, Path(), tmp_path / "run").summary["scores"]["fid_all"]
     assert (found["nodes"], found["images"]) == (
@@ -133,7 +130,7 @@ def test_machines_in_virtual_time_find_the_same(sites: Path, tmp_path: Path) -> 
     )
 
 
-def test_privacy_shortens_long_features_and_adds_noise_to_all_sums(digits: Dataset) -> None:
+def test_privacy_shortens_long_features_and_adds_noise_to_all_sums(digits):
     scorer = load_scorer("digits")
     features = activations(scorer, images_of(digits, tuple(range(10))))[1]
     longest = reach(scorer)
@@ -151,7 +148,7 @@ def test_privacy_shortens_long_features_and_adds_noise_to_all_sums(digits: Datas
 
 
 @pytest.mark.slow
-def test_a_private_node_shares_noisy_sums(sites: Path) -> None:
+def test_a_private_node_shares_noisy_sums(sites):
     pytest.importorskip("opacus")
     plain = prepare(config(sites), Path())
     private = prepare(config(sites, privacy=PrivacyConfig(noise=1.0), batch_size=10), Path())

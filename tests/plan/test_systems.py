@@ -1,8 +1,5 @@
 """The parts that nodes play among peers, in FL-GAN, in MD-GAN and with pooled data."""
 
-from pathlib import Path
-from typing import Any
-
 import networkx as nx
 import numpy as np
 import pytest
@@ -18,7 +15,7 @@ from p2pgan.plan.systems import system_of
 from tests.plan.experiments import experiment
 
 
-def test_fl_gan_alone_lets_nodes_stand_still() -> None:
+def test_fl_gan_alone_lets_nodes_stand_still():
     for name, count in (("fl-gan", 2), ("gossip", 5), ("standalone", 5)):
         prepared = experiment(algorithm=name, nodes=5, fl=FederatedConfig(fraction=0.4))
         assert prepared.round_nodes == count
@@ -26,15 +23,13 @@ def test_fl_gan_alone_lets_nodes_stand_still() -> None:
 
 
 @pytest.mark.parametrize(("discriminators", "count"), [(None, 5), (2, 2)])
-def test_in_md_gan_those_train_who_have_a_discriminator(
-    discriminators: int | None, count: int
-) -> None:
+def test_in_md_gan_those_train_who_have_a_discriminator(discriminators, count):
     md = SplitConfig(discriminators=discriminators)
     assert experiment(algorithm="md-gan", nodes=5, md=md).round_nodes == count
 
 
 @pytest.mark.parametrize("partition", ["iid", "by-class:4", "dirichlet:5"])
-def test_pooled_is_the_union_of_the_shards(partition: str) -> None:
+def test_pooled_is_the_union_of_the_shards(partition):
     apart = experiment(partition=partition, nodes=5)
     pooled = experiment(partition=partition, nodes=5, algorithm="centralised")
     assert pooled.nodes == ("0",)
@@ -43,15 +38,15 @@ def test_pooled_is_the_union_of_the_shards(partition: str) -> None:
     assert np.array_equal(np.sort(pooled.shards["0"]), together)
 
 
-def test_pooled_looks_at_no_overlay() -> None:
+def test_pooled_looks_at_no_overlay():
     assert experiment(algorithm="centralised", overlay="star", nodes=50).nodes == ("0",)
 
 
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
 @pytest.mark.parametrize("overlay", ["random-regular:12", "watts-strogatz:4,0.5"])
-def test_a_family_is_drawn_as_for_other_algorithms(overlay: str, algorithm: str) -> None:
+def test_a_family_is_drawn_as_for_other_algorithms(overlay, algorithm):
     """With a coordinator nobody needs it, but a comparison has it for all alike."""
-    settings: dict[str, Any] = {"overlay": overlay, "nodes": 20}
+    settings = {"overlay": overlay, "nodes": 20}
     ours = experiment(algorithm=algorithm, **settings).overlay
     wanted = experiment(algorithm="gossip", **settings).overlay
     assert ours.neighbor_indices() == wanted.neighbor_indices()
@@ -59,9 +54,7 @@ def test_a_family_is_drawn_as_for_other_algorithms(overlay: str, algorithm: str)
 
 @pytest.mark.parametrize("nodes", [None, 3])
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_hub_in_the_overlay_is_the_coordinator(
-    tmp_path: Path, algorithm: str, nodes: int | None
-) -> None:
+def test_a_hub_in_the_overlay_is_the_coordinator(tmp_path, algorithm, nodes):
     """A star around the coordinator is a file for daemons; its leaves are the workers."""
     path = tmp_path / "star.json"
     write(Overlay("star", nx.star_graph(["coordinator", "a", "b", "c", "d"])), path)
@@ -85,9 +78,7 @@ def test_a_hub_in_the_overlay_is_the_coordinator(
         ({"allow_disconnected": True}, True),
     ],
 )
-def test_with_a_coordinator_all_settings_are_shared_that_make_the_run(
-    algorithm: str, settings: dict[str, Any], same: bool
-) -> None:
+def test_with_a_coordinator_all_settings_are_shared_that_make_the_run(algorithm, settings, same):
     """A worker of another run would spoil the one model; how nodes wait is their own."""
     ours = experiment(algorithm=algorithm)
     assert (ours.architecture == experiment(algorithm=algorithm, **settings).architecture) is same

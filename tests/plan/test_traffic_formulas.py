@@ -1,8 +1,5 @@
 """The formulas, against numbers that are worked out by hand, and against runs."""
 
-from pathlib import Path
-from typing import Any
-
 import pytest
 
 from p2pgan.config.exchange import (
@@ -29,9 +26,9 @@ MLP_D = 670_219
 """Values of the discriminator of `mlp-mnist`."""
 
 
-def config(**changes: Any) -> RunConfig:
+def config(**changes):
     """As a run has resolved it."""
-    settings: dict[str, Any] = {
+    settings = {
         "algorithm": "md-gan",
         "nodes": 10,
         "model": "mlp-digits",
@@ -43,12 +40,12 @@ def config(**changes: Any) -> RunConfig:
     return RunConfig(**settings)
 
 
-def made(iterations: int = 100, rounds: int = 4, **changes: Any) -> RunExtent:
-    settings: dict[str, Any] = {"rounds": {"coordinator": rounds}, "is_networked": True, **changes}
+def made(iterations=100, rounds=4, **changes):
+    settings = {"rounds": {"coordinator": rounds}, "is_networked": True, **changes}
     return RunExtent(iterations=iterations, **settings)
 
 
-def test_md_gan_sends_two_batches_one_feedback_and_every_discriminator() -> None:
+def test_md_gan_sends_two_batches_one_feedback_and_every_discriminator():
     """Thesis, table 5.3, with `2bd` as its text has it; moments make a discriminator threefold."""
     assert predict(config(), made()) == {
         "batches": Prediction(messages=1000, payload_bytes=1000 * 4 * 2 * 16 * 64),
@@ -57,12 +54,12 @@ def test_md_gan_sends_two_batches_one_feedback_and_every_discriminator() -> None
     }
 
 
-def test_nobody_moves_after_the_last_round() -> None:
+def test_nobody_moves_after_the_last_round():
     half = predict(config(), made(iterations=60, rounds=2))
     assert half["move"].messages == 20
 
 
-def test_what_does_not_travel_is_not_counted() -> None:
+def test_what_does_not_travel_is_not_counted():
     still = predict(config(md=SplitConfig(moves=False)), made())
     assert still.keys() == {"batches", "feedback"}
     reset = predict(config(md=SplitConfig(moments="reset", discriminators=3)), made())
@@ -70,19 +67,19 @@ def test_what_does_not_travel_is_not_counted() -> None:
     assert reset["batches"].messages == 300
 
 
-def test_a_label_goes_with_its_image_and_gets_no_feedback() -> None:
+def test_a_label_goes_with_its_image_and_gets_no_feedback():
     settings = config(model="mlp-mnist", batch_size=10, train=TrainConfig(conditional=True))
     found = predict(settings, made(iterations=1))
     assert found["batches"].payload_bytes == 10 * 4 * 2 * 10 * 785
     assert found["feedback"].payload_bytes == 10 * 4 * 10 * 784
 
 
-def test_sparse_feedback_is_values_and_positions() -> None:
+def test_sparse_feedback_is_values_and_positions():
     found = predict(config(md=SplitConfig(share=0.1)), made(iterations=1))
     assert found["feedback"].payload_bytes == 10 * 4 * 2 * 103  # a tenth of 1,024, rounded up
 
 
-def test_who_judges_together_sends_logits_as_well() -> None:
+def test_who_judges_together_sends_logits_as_well():
     found = predict(config(judges=JudgesConfig(rule="odds")), made(iterations=1))
     assert found["feedback"].payload_bytes == 10 * 4 * 16 * 65
 
@@ -90,19 +87,19 @@ def test_who_judges_together_sends_logits_as_well() -> None:
 @pytest.mark.parametrize("share", [0.07, 1 / 3, 2 / 3, 0.3, 1e-9, 0.999, 0.123456])
 @pytest.mark.parametrize("batch", [1, 7, 16, 100])
 @pytest.mark.thinned
-def test_as_many_values_are_predicted_as_are_kept(share: float, batch: int) -> None:
+def test_as_many_values_are_predicted_as_are_kept(share, batch):
     """They are counted in two ways, which have to agree."""
     settings = config(md=SplitConfig(share=share), batch_size=batch)
     assert communication(settings).worker_sends == 4 * 2 * kept_values(batch * 64, share)
 
 
-def test_a_lone_discriminator_moves_nowhere() -> None:
+def test_a_lone_discriminator_moves_nowhere():
     alone = communication(config(nodes=1))
     assert (alone.between_workers, alone.among_workers) == (None, 0)
     assert "move" not in predict(config(nodes=1), made())
 
 
-def test_with_a_coordinator_its_rounds_count() -> None:
+def test_with_a_coordinator_its_rounds_count():
     """A worker may have trained in vain."""
     settings = config(algorithm="fl-gan", nodes=2)
     found = predict(settings, made(rounds=3))
@@ -110,12 +107,12 @@ def test_with_a_coordinator_its_rounds_count() -> None:
     assert predict(settings, ahead) == found
 
 
-def test_feedback_that_is_applied_as_it_comes_is_as_much_of_it() -> None:
+def test_feedback_that_is_applied_as_it_comes_is_as_much_of_it():
     found = predict(config(md=SplitConfig(asynchronous=True)), made())
     assert (found["batches"].messages, found["feedback"].messages) == (1000, 1000)
 
 
-def test_discriminators_of_several_kinds_are_dealt_in_turn() -> None:
+def test_discriminators_of_several_kinds_are_dealt_in_turn():
     names = ("mlp-mnist", "mlp-mnist-small")
     settings = config(nodes=3, model="mlp-mnist", md=SplitConfig(models=names, moments="reset"))
     found = predict(settings, made(iterations=30, rounds=1))
@@ -127,9 +124,7 @@ def test_discriminators_of_several_kinds_are_dealt_in_turn() -> None:
     ("fraction", "is_networked", "each_round"),
     [(1.0, False, 10), (1.0, True, 10), (0.5, False, 5), (0.5, True, 7), (0.01, False, 1)],
 )
-def test_fl_gan_sends_both_networks_each_way(
-    fraction: float, is_networked: bool, each_round: int
-) -> None:
+def test_fl_gan_sends_both_networks_each_way(fraction, is_networked, each_round):
     """Daemons ask 1.3 times as many as make a round."""
     settings = config(algorithm="fl-gan", fl=FederatedConfig(fraction=fraction))
     found = predict(settings, made(is_networked=is_networked))
@@ -138,9 +133,7 @@ def test_fl_gan_sends_both_networks_each_way(
 
 
 @pytest.mark.parametrize(("fraction", "chosen", "asked"), [(1.0, 10, 10), (0.5, 5, 7)])
-def test_masked_updates_are_sent_by_those_alone_who_make_a_round(
-    fraction: float, chosen: int, asked: int
-) -> None:
+def test_masked_updates_are_sent_by_those_alone_who_make_a_round(fraction, chosen, asked):
     """With tables of keys and shares, as `p2pgan.mixing.secure_sum` makes them."""
     settings = config(algorithm="fl-gan", fl=FederatedConfig(fraction=fraction, secure=True))
     found = predict(settings, made(rounds=1))
@@ -158,7 +151,7 @@ def test_masked_updates_are_sent_by_those_alone_who_make_a_round(
     assert simulated.keys() == {"model", "update"}, "nobody masks what it sends to itself"
 
 
-def test_gossip_sends_its_groups_once_a_round_and_node_or_to_as_many_as_it_pushes_to() -> None:
+def test_gossip_sends_its_groups_once_a_round_and_node_or_to_as_many_as_it_pushes_to():
     rounds = {"0": 3, "1": 2}
     in_lockstep = RunExtent(iterations=60, rounds=rounds, is_networked=False)
     pushed = RunExtent(iterations=60, rounds=rounds, is_networked=True)
@@ -170,7 +163,7 @@ def test_gossip_sends_its_groups_once_a_round_and_node_or_to_as_many_as_it_pushe
     assert predict(travel, in_lockstep)["mix"].payload_bytes == 5 * 4 * 3 * (G + D)
 
 
-def test_weights_are_pushed_and_pairs_are_half_as_many_where_all_meet_at_once() -> None:
+def test_weights_are_pushed_and_pairs_are_half_as_many_where_all_meet_at_once():
     rounds = {"0": 3, "1": 3}
     in_lockstep = RunExtent(iterations=60, rounds=rounds, is_networked=False)
     daemons = RunExtent(iterations=60, rounds=rounds, is_networked=True)
@@ -186,7 +179,7 @@ def test_weights_are_pushed_and_pairs_are_half_as_many_where_all_meet_at_once() 
         assert predict(pairs, made_) == {"pair": most, "answer": most}
 
 
-def test_a_run_that_has_just_begun_has_sent_nothing() -> None:
+def test_a_run_that_has_just_begun_has_sent_nothing():
     """Its page is looked at all the same."""
     begun = RunExtent(iterations=0, rounds={"0": 0}, is_networked=True)
     for algorithm in ("gossip", "gossip-swap", "gossip-feedback", "gossip-samples"):
@@ -194,13 +187,13 @@ def test_a_run_that_has_just_begun_has_sent_nothing() -> None:
         assert {one.messages for one in predicted.values()} == {0}
 
 
-def test_nothing_is_predicted_where_nothing_is_sent_or_no_model_is_named() -> None:
+def test_nothing_is_predicted_where_nothing_is_sent_or_no_model_is_named():
     for settings in (config(algorithm="standalone"), config(model=None)):
         assert predict(settings, made()) == {}
         assert communication(settings) == Communication()
 
 
-def test_table_5_4_of_the_thesis_is_two_batches_of_float32_in_mebibytes() -> None:
+def test_table_5_4_of_the_thesis_is_two_batches_of_float32_in_mebibytes():
     """CIFAR-10, 10 workers. Its 0.23 is `2bd`; for feedback, which is `bd`, it prints the same."""
     settings = config(model="cnn-cifar10", batch_size=10, iterations=50_000, exchange_every=500)
     found = communication(settings)
@@ -212,7 +205,7 @@ def test_table_5_4_of_the_thesis_is_two_batches_of_float32_in_mebibytes() -> Non
     assert round((hundred.worker_receives or 0) / 2**20, 2) == 2.34
 
 
-def test_the_communications_of_fl_gan_and_gossip() -> None:
+def test_the_communications_of_fl_gan_and_gossip():
     fl = communication(config(algorithm="fl-gan", nodes=3))
     assert (fl.coordinator_sends, fl.worker_sends) == (3 * 4 * (G + D), 4 * (G + D))
     assert (fl.with_coordinator, fl.between_workers, fl.among_workers) == (4, None, 0)
@@ -239,11 +232,9 @@ def test_the_communications_of_fl_gan_and_gossip() -> None:
         ("md-gan", {"md": SplitConfig(images="bytes")}),
     ],
 )
-def test_a_simulated_run_sends_what_is_predicted(
-    algorithm: str, settings: dict[str, Any], tmp_path: Path
-) -> None:
+def test_a_simulated_run_sends_what_is_predicted(algorithm, settings, tmp_path):
     """With a draw that leaves nobody with itself, to the byte."""
-    moments: Any = "travel" if settings else "stay"
+    moments = "travel" if settings else "stay"
     asked = RunConfig(
         **settings,
         algorithm=algorithm,
@@ -266,7 +257,7 @@ def test_a_simulated_run_sends_what_is_predicted(
     assert {kind: (row["messages"], row["payload_bytes"]) for kind, row in told.items()} == found
 
 
-def test_images_cost_a_byte_for_every_value_once_they_are_sent() -> None:
+def test_images_cost_a_byte_for_every_value_once_they_are_sent():
     """Of 3 rounds, two have images: the 50 of 64 pixels, their labels and whose they are."""
     replay = ReplayConfig(images=50, alone=0.5)
     settings = config(algorithm="gossip-samples", iterations=60, exchange_every=20, replay=replay)
@@ -282,6 +273,6 @@ def test_a_moving_discriminator_counts_with_its_class_outputs():
     assert communication(settings).between_workers == 4 * 3 * (D + 10 * 129)
 
 
-def test_a_batch_of_bytes_has_a_scale_and_labels_of_a_word_each() -> None:
+def test_a_batch_of_bytes_has_a_scale_and_labels_of_a_word_each():
     settings = config(md=SplitConfig(images="bytes"), train=TrainConfig(conditional=True))
     assert communication(settings).worker_receives == 2 * (4 + 16 * 64 + 4 * 16)

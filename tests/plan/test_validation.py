@@ -1,7 +1,6 @@
 """What cannot be dealt out is refused by one clear error, before anything is made."""
 
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -22,7 +21,6 @@ from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import resolve
 from p2pgan.plan import compatibility
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_code.loading import admit
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.validation import (
@@ -44,7 +42,7 @@ def check_combination(config, chosen):
     compatibility.check(config, None, chosen)
 
 
-def split(workers: int = 4, lose_every: int = 0, iterations: int = 40, **md: Any) -> None:
+def split(workers=4, lose_every=0, iterations=40, **md):
     config = RunConfig(
         algorithm="md-gan",
         iterations=iterations,
@@ -54,14 +52,14 @@ def split(workers: int = 4, lose_every: int = 0, iterations: int = 40, **md: Any
     check_parties(config, DIGITS, workers, 16)
 
 
-def complaint(**settings: Any) -> ConfigError:
+def complaint(**settings):
     with pytest.raises(ConfigError) as caught:
         split(**settings)
     assert "\n" not in str(caught.value)
     return caught.value
 
 
-def test_more_discriminators_than_workers() -> None:
+def test_more_discriminators_than_workers():
     error = complaint(discriminators=5)
     assert (error.at, error.got) == ("md.discriminators", "`5`")
     assert "at most 4 discriminators" in error.expected
@@ -69,7 +67,7 @@ def test_more_discriminators_than_workers() -> None:
 
 
 @pytest.mark.parametrize("batches", [3, "3"])
-def test_more_batches_than_discriminators(batches: int | str) -> None:
+def test_more_batches_than_discriminators(batches):
     error = complaint(discriminators=2, batches=batches)
     assert (error.at, error.got) == ("md.batches", "`3`")
     assert "at most 2 batches" in error.expected
@@ -77,14 +75,14 @@ def test_more_batches_than_discriminators(batches: int | str) -> None:
 
 
 @pytest.mark.parametrize("name", ["mlp-mnist", "cnn-cifar10"])
-def test_discriminators_of_other_images(name: str) -> None:
+def test_discriminators_of_other_images(name):
     error = complaint(models=("mlp-digits", name))
     assert error.at == "md.models"
     assert f"`{name}`" in error.got
     split(models=("mlp-digits", "mlp-digits"))
 
 
-def test_discriminators_of_other_classes() -> None:
+def test_discriminators_of_other_classes():
     """They would be asked for class outputs that they do not have."""
     config = RunConfig(algorithm="md-gan", md=SplitConfig(models=("cnn-mnist-ch4",)))
     with pytest.raises(ConfigError) as caught:
@@ -93,12 +91,12 @@ def test_discriminators_of_other_classes() -> None:
     assert "10 classes" in caught.value.expected
 
 
-def test_an_unknown_model_comes_with_the_nearest() -> None:
+def test_an_unknown_model_comes_with_the_nearest():
     assert "mlp-digits" in str(complaint(models=("mlp-digit",)))
 
 
 @pytest.mark.parametrize("rule", ["delay", "parameter"])
-def test_staleness_where_nothing_is_late(rule: str) -> None:
+def test_staleness_where_nothing_is_late(rule):
     error = complaint(staleness=rule)
     assert (error.at, error.got) == ("md.staleness", f"`{rule}`")
     assert "md.asynchronous=true" in error.hint
@@ -108,7 +106,7 @@ def test_staleness_where_nothing_is_late(rule: str) -> None:
 @pytest.mark.parametrize(
     ("iterations", "workers", "least"), [(40, 4, 10), (41, 4, 11), (3, 4, 1), (100, 1, 100)]
 )
-def test_somebody_has_to_be_left(iterations: int, workers: int, least: int) -> None:
+def test_somebody_has_to_be_left(iterations, workers, least):
     """A fault is after each so many iterations but for the last one."""
     split(workers=workers, iterations=iterations, lose_every=least)
     faults = sum(done % least == 0 for done in range(1, iterations))
@@ -120,27 +118,27 @@ def test_somebody_has_to_be_left(iterations: int, workers: int, least: int) -> N
         assert sum(done % (least - 1) == 0 for done in range(1, iterations)) >= workers
 
 
-def prepared(**settings: Any) -> LoadedPlan:
+def prepared(**settings):
     return prepare(RunConfig(**{"nodes": 4, "iterations": 40} | settings), Path("no-data-needed"))
 
 
-def test_preparing_asks() -> None:
+def test_preparing_asks():
     with pytest.raises(ConfigError, match=r"md\.discriminators"):
         prepared(algorithm="md-gan", md=SplitConfig(discriminators=5))
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "fl-gan"])
-def test_other_algorithms_do_not_mind(algorithm: str) -> None:
+def test_other_algorithms_do_not_mind(algorithm):
     prepared(algorithm=algorithm, md=SplitConfig(discriminators=5, staleness="delay"))
 
 
-def test_one_generator_has_no_last_step() -> None:
+def test_one_generator_has_no_last_step():
     config = RunConfig(algorithm="md-gan", final="agree")
     with pytest.raises(ConfigError, match="at --final"):
         check_parties(config, DIGITS, 4, 16)
 
 
-def rules(name: str, nodes: int = 10, **settings: Any) -> None:
+def rules(name, nodes=10, **settings):
     check_rules(RunConfig(algorithm=name, **settings), algorithm(name), nodes)
 
 
@@ -190,12 +188,12 @@ CLIPPED = RobustConfig(generator="clipped-gossip")
         ("md-gan", {"robust": FEEDBACK, "md": SplitConfig(share=0.1)}, "coordinate-wise"),
     ],
 )
-def test_rules_that_would_not_protect(name: str, settings: dict[str, Any], expected: str) -> None:
+def test_rules_that_would_not_protect(name, settings, expected):
     with pytest.raises(ConfigError, match=expected):
         rules(name, **{"nodes": 10} | settings)
 
 
-def test_rules_that_would() -> None:
+def test_rules_that_would():
     rules("fl-gan", robust=BOTH)
     rules("md-gan", robust=FEEDBACK)
     rules("md-gan", robust=RobustConfig(generator="krum:3"), md=SplitConfig(batches=1))
@@ -212,7 +210,7 @@ def test_rules_that_would() -> None:
         ("md-gan", "free-rider", "inverted-images"),
     ],
 )
-def test_attacks_that_would_do_nothing(name: str, kind: Any, fine: Any) -> None:
+def test_attacks_that_would_do_nothing(name, kind, fine):
     """Whoever tries a rule against them would think that it withstands."""
     with pytest.raises(ConfigError, match=rf"{kind}`.* - at attack\.kind"):
         check_combination(RunConfig(attack=AttackConfig(kind=kind)), algorithm(name))
@@ -229,16 +227,14 @@ def test_attacks_that_would_do_nothing(name: str, kind: Any, fine: Any) -> None:
         ("krum:1", ExchangeConfig(draw="push", fanout=4), "ring", 4),
     ],
 )
-def test_a_rule_that_never_has_enough_to_choose_from(
-    rule: str, exchange: ExchangeConfig, family: str, needed: int
-) -> None:
+def test_a_rule_that_never_has_enough_to_choose_from(rule, exchange, family, needed):
     config = RunConfig(robust=RobustConfig(generator=rule), exchange=exchange)
     overlay = resolve(family, 10, stream(0, "", "overlay"), allow_disconnected=False)
     with pytest.raises(ConfigError, match=f"at least {needed} neighbors"):
         check_arrivals(config, algorithm("gossip"), overlay)
 
 
-def test_rules_that_have_enough() -> None:
+def test_rules_that_have_enough():
     overlay = resolve("complete", 10, stream(0, "", "overlay"), allow_disconnected=False)
     push = ExchangeConfig(draw="push", fanout=4)
     for config in (
@@ -258,9 +254,7 @@ def test_rules_that_have_enough() -> None:
         (AttackConfig(kind="noise"), {"final": "agree"}, "at attack.kind"),
     ],
 )
-def test_members_that_cannot_be(
-    attack: AttackConfig, settings: dict[str, Any], expected: str
-) -> None:
+def test_members_that_cannot_be(attack, settings, expected):
     config = RunConfig(attack=attack, **settings)
     with pytest.raises(ConfigError, match=expected):
         check_members(config, algorithm("gossip"), ("0", "1", "2"))
@@ -282,8 +276,8 @@ def test_members_that_cannot_be(
         ),
     ],
 )
-def test_what_cannot_be_masked_is_refused(settings: dict[str, Any], workers: int, at: str) -> None:
-    usual: dict[str, Any] = {"algorithm": "fl-gan", "fl": FederatedConfig(secure=True)}
+def test_what_cannot_be_masked_is_refused(settings, workers, at):
+    usual = {"algorithm": "fl-gan", "fl": FederatedConfig(secure=True)}
     config = RunConfig(**{**usual, **settings})
     with pytest.raises(ConfigError) as caught:
         check_secure(config, algorithm(config.algorithm), workers)
@@ -306,7 +300,7 @@ def test_what_cannot_be_masked_is_refused(settings: dict[str, Any], workers: int
         },
     ],
 )
-def test_what_has_to_stay_exact_is_not_rounded(settings: dict[str, Any]) -> None:
+def test_what_has_to_stay_exact_is_not_rounded(settings):
     config = RunConfig(codec=CodecConfig(format="int8"), **settings)
     with pytest.raises(ConfigError) as told:
         check_combination(config, algorithm(config.algorithm))
@@ -317,7 +311,7 @@ def test_what_has_to_stay_exact_is_not_rounded(settings: dict[str, Any]) -> None
 
 
 @pytest.mark.parametrize("name", ["gossip-swap", "gosgd", "ad-psgd", "fl-gan", "standalone"])
-def test_only_one_plain_mean_counts_by_images(name: str) -> None:
+def test_only_one_plain_mean_counts_by_images(name):
     exchange = ExchangeConfig(weighting="samples")
     config = RunConfig(algorithm=name, exchange=exchange)
     with pytest.raises(ConfigError, match=r"at exchange.weighting"):
@@ -338,9 +332,7 @@ def test_only_one_plain_mean_counts_by_images(name: str) -> None:
         ("standalone", CodecConfig(factored=True), None),
     ],
 )
-def test_a_codec_that_changes_nothing_is_refused(
-    name: str, codec: CodecConfig, at: str | None
-) -> None:
+def test_a_codec_that_changes_nothing_is_refused(name, codec, at):
     """But where nothing is sent at all: that is for comparing."""
     config = RunConfig(algorithm=name, codec=codec)
     if at is None:
@@ -367,13 +359,13 @@ def test_a_codec_that_changes_nothing_is_refused(
         ({"algorithm": "gossip-samples", "privacy": PRIVATE}, "--algorithm"),
     ],
 )
-def test_what_does_not_go_with_generated_images(settings: dict[str, Any], at: str) -> None:
+def test_what_does_not_go_with_generated_images(settings, at):
     with pytest.raises(ConfigError) as caught:
         prepared(**settings)
     assert at in caught.value.at
 
 
-def test_whoever_learns_from_poison_may_send_images() -> None:
+def test_whoever_learns_from_poison_may_send_images():
     prepared(algorithm="gossip-samples", attack=AttackConfig(kind="one-class"))
 
 
@@ -388,7 +380,7 @@ def test_whoever_learns_from_poison_may_send_images() -> None:
         ("mlp-digits", {"robust": RobustConfig(generator="median")}, "robust.generator"),
     ],
 )
-def test_what_cannot_be_judged_together(name: str, settings: Any, expected: str) -> None:
+def test_what_cannot_be_judged_together(name, settings, expected):
     config = RunConfig(algorithm="md-gan", judges=JudgesConfig(rule="odds"), **settings)
     with pytest.raises(ConfigError) as caught:
         check_together(config, algorithm("md-gan"), model(name))
@@ -399,7 +391,7 @@ def test_what_cannot_be_judged_together(name: str, settings: Any, expected: str)
     check_together(config, algorithm("gossip"), model(name))
 
 
-def test_neighbors_always_judge_together() -> None:
+def test_neighbors_always_judge_together():
     """Also by the mean, since logits are what they answer with; and whoever learned from poison."""
     config, feedback = RunConfig(), algorithm("gossip-feedback")
     for kind in ("none", "one-class"):
@@ -424,7 +416,7 @@ def test_neighbors_always_judge_together() -> None:
         ("fl-gan", {"fl": FederatedConfig(secure=True)}),
     ],
 )
-def test_corrections_that_would_wander_off_are_refused(name: str, settings: dict[str, Any]) -> None:
+def test_corrections_that_would_wander_off_are_refused(name, settings):
     config = RunConfig(**settings, train=TrainConfig(tracking=True))
     with pytest.raises(ConfigError) as caught:
         check_combination(config, algorithm(name))
@@ -436,11 +428,11 @@ def test_corrections_that_would_wander_off_are_refused(name: str, settings: dict
 @pytest.mark.parametrize(
     "name", ["gossip", "gossip-ind", "ad-psgd", "fl-gan", "standalone", "centralised", "md-gan"]
 )
-def test_steps_can_be_corrected_where_sums_are_kept(name: str) -> None:
+def test_steps_can_be_corrected_where_sums_are_kept(name):
     check_combination(RunConfig(train=TrainConfig(tracking=True)), algorithm(name))
 
 
-def test_own_networks_are_no_further_discriminators_and_have_no_dropout_with_privacy() -> None:
+def test_own_networks_are_no_further_discriminators_and_have_no_dropout_with_privacy():
     generator = nn.Sequential(nn.Linear(4, 64), nn.Tanh())
     name = admit("model", (generator, nn.Sequential(nn.Dropout(), nn.Linear(64, 1))))
     with pytest.raises(ConfigError, match=r"a model.*md\.models"):

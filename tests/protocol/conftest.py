@@ -1,8 +1,5 @@
 """Parties of machines for all tests of the protocol."""
 
-from collections.abc import Callable
-from typing import Any
-
 import pytest
 
 from p2pgan.mixing.last_step import Voter
@@ -13,30 +10,30 @@ from tests.protocol.star import Star
 
 
 @pytest.fixture(scope="session")
-def star_of() -> Callable[..., Any]:
+def star_of():
     """Builds a `Star`."""
     return Star
 
 
 @pytest.fixture(scope="session")
-def masked_star_of() -> Callable[..., Any]:
+def masked_star_of():
     """Builds a `MaskedStar`."""
     return MaskedStar
 
 
 @pytest.fixture(scope="session")
-def party_of() -> Callable[..., Any]:
+def party_of():
     """Builds a `Party`."""
     return Party
 
 
 @pytest.fixture(scope="session")
-def independent() -> Any:
+def independent():
     """The groups of an algorithm that sends G and D to different peers."""
     return INDEPENDENT
 
 
-def last_step_of(name: Any, edges: Any, *, rounds: int) -> Callable[[str], LastStepSettings]:
+def last_step_of(name, edges, *, rounds):
     """The last step of each node; where they agree, so many rounds for every stage."""
     stages = ("judging", "counting", "spreading")
     agrees = name == "agree"
@@ -60,6 +57,6 @@ def last_step_of(name: Any, edges: Any, *, rounds: int) -> Callable[[str], LastS
 
 
 @pytest.fixture(scope="session")
-def last_step() -> Any:
+def last_step():
     """Settings of the last step for a `Party`."""
     return last_step_of

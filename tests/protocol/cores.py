@@ -12,7 +12,7 @@ from p2pgan.protocol.vectors.exchanges import Exchanges
 PEERS = ("B", "C", "D")
 
 
-def new_core() -> Core:
+def new_core():
     return Core(
         PeerSettings(
             identity=Identity(node="A", run="run", architecture="same", boot="boot"),

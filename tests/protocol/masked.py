@@ -1,7 +1,5 @@
 """A party around a coordinator that learns a sum alone: masks are real, networks are not."""
 
-from typing import Any, Final
-
 import numpy as np
 
 from p2pgan.mixing.secure_keys import WORD
@@ -10,11 +8,9 @@ from p2pgan.node.jobs import NodeWork, perform
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.settings import FlGan
-from p2pgan.protocol.frames import Arrival
-from tests.protocol.party import Member
 from tests.protocol.star import MODEL_BYTES, Star
 
-WORDS: Final = MODEL_BYTES // WORD.itemsize
+WORDS = MODEL_BYTES // WORD.itemsize
 
 
 class MaskedStar(Star):
@@ -26,25 +22,25 @@ class MaskedStar(Star):
         others: as those of `Star`.
     """
 
-    def __init__(self, workers: int, *, most: int | None = None, **others: Any) -> None:
+    def __init__(self, workers, *, most=None, **others):
         self.most = most or workers
         self.least = least_of(self.most)
-        self.works: dict[str, Masking] = {}
-        self.diverged: set[str] = set()
+        self.works = {}
+        self.diverged = set()
         """Workers whose networks are not to be used."""
-        self.sums: list[tuple[int, int]] = []
+        self.sums = []
         """Rounds and their sums."""
         super().__init__(workers, "fl", **others)
 
-    def _system(self) -> FlGan:
+    def _system(self):
         masks_bytes = most_bytes(self.most)
         return FlGan(model_bytes=MODEL_BYTES, masks_bytes=masks_bytes, least=self.least)
 
-    def _finish_other(self, node: str, member: Member, work: Any) -> None:
+    def _finish_other(self, node, member, work):
         own = self.works.setdefault(node, Masking(self, node))
         match work:
             case do.Pack():
-                machine: Any = member.machine
+                machine = member.machine
                 introduction = own.begin(machine._playing)
                 images = 0 if node in self.diverged else 7
                 self.tell(node, ev.Packed(data=introduction, number=images))
@@ -60,21 +56,21 @@ class MaskedStar(Star):
 class Masking(NodeWork):
     """What a node does about masks."""
 
-    def __init__(self, star: MaskedStar, node: str) -> None:
+    def __init__(self, star, node):
         self._star, self._node = star, node
         self._places = {name: place for place, name in enumerate(star.names, 1)}
-        self._masker: Masker | None = None
+        self._masker = None
         self._unmasker = Unmasker(self._terms(0))
 
-    def _terms(self, round_: int) -> SumTerms:
+    def _terms(self, round_):
         return SumTerms(occasion=b"%d" % round_, least=self._star.least, most=self._star.most)
 
-    def begin(self, round_: int) -> bytes:
+    def begin(self, round_):
         """A worker has trained."""
         self._masker = Masker(self._places[self._node], self._terms(round_), self._star.rng.bytes)
         return self._masker.introduce()
 
-    def mask(self, relayed: Arrival) -> tuple[bytes, int]:
+    def mask(self, relayed):
         masker = self._masker
         assert masker is not None
         if relayed.slot == 1:
@@ -86,7 +82,7 @@ class Masking(NodeWork):
         masker.mask(words_P)
         return words_P.tobytes(), 0
 
-    def relay(self, answers: Any) -> dict[str, bytes]:
+    def relay(self, answers):
         said = {self._places[answer.peer]: answer.data for answer in answers}
         if answers[0].slot == 0:
             self._unmasker = Unmasker(self._terms(answers[0].round))
@@ -94,7 +90,7 @@ class Masking(NodeWork):
         told = steps[answers[0].slot](said)
         return {name: told[place] for name, place in self._places.items() if place in told}
 
-    def unmask(self, updates: Any, shares: Any) -> dict[str, float]:
+    def unmask(self, updates, shares):
         sum_P = np.zeros(WORDS, WORD)
         for update in updates:
             sum_P += np.frombuffer(update.data, WORD)

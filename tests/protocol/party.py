@@ -7,8 +7,6 @@ so that a test can try any order.
 
 import math
 from collections import deque
-from collections.abc import Callable, Sequence
-from typing import Any
 
 import numpy as np
 
@@ -18,32 +16,29 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.frames import decode, encode, split
 from p2pgan.protocol.links.handshake import Identity
-from p2pgan.protocol.settings import NodeSettings, PeerSettings
+from p2pgan.protocol.settings import PeerSettings
 
-Frames = list[bytes | memoryview]
-Step = tuple[str, ...]
-
-JOINT: tuple[tuple[str, ...], ...] = (("G", "D"),)
+JOINT = (("G", "D"),)
 IMAGES = b"\xff" * 16
 """What is sent where no network is; as float32 it would be no number."""
 
-INDEPENDENT: tuple[tuple[str, ...], ...] = (("G",), ("D",))
+INDEPENDENT = (("G",), ("D",))
 
 
 class Connection:
     """Ours to a peer: what we say goes `forward`, what it answers comes `back`."""
 
-    def __init__(self, caller: str, callee: str) -> None:
+    def __init__(self, caller, callee):
         self.caller, self.callee, self.number = caller, callee, 0
         self.is_up = False
-        self.forward: deque[Frames] = deque()
-        self.back: deque[Frames] = deque()
+        self.forward = deque()
+        self.back = deque()
 
     @property
-    def route(self) -> bytes:
+    def route(self):
         return f"{self.caller}>{self.callee}#{self.number}".encode()
 
-    def cut(self) -> None:
+    def cut(self):
         self.is_up = False
         self.forward.clear()
         self.back.clear()
@@ -52,58 +47,52 @@ class Connection:
 class Member:
     """A machine with the shell that a test gives it."""
 
-    def __init__(self, settings: NodeSettings) -> None:
+    def __init__(self, settings):
         self.settings = settings
         self.machine = machine_of(settings)
-        self.vector: dict[str, np.ndarray] = {
+        self.vector = {
             "G": np.arange(5, dtype=np.float32),
             "D": np.ones(3, dtype=np.float32),
         }
-        self.work: do.Instruction | None = None
+        self.work = None
         self.done_s = 0.0
         """When the work at hand is done, at the earliest."""
-        self.timers: dict[str, float] = {}
-        self.kept: dict[str, tuple[do.SendVector, bytes]] = {}
+        self.timers = {}
+        self.kept = {}
         """Vectors that may be needed again."""
-        self.log: list[do.Record] = []
-        self.close: do.Close | None = None
+        self.log = []
+        self.close = None
         self.stopped_training = False
-        self.mixed: list[str] = []
-        self.judged: list[str] = []
-        self.states: list[bytes] = []
+        self.mixed = []
+        self.judged = []
+        self.states = []
         self.has_full_disk = False
-        self.slot: int | None = None
+        self.slot = None
         """Of the discriminator that a worker has."""
-        self.learned: list[tuple[int, tuple[int, ...]]] = []
-        self.generated: dict[int, int] = {}
-        self.served: list[tuple[int, ...]] = []
+        self.learned = []
+        self.generated = {}
+        self.served = []
         """Slots that batches were generated for, call by call."""
 
     @property
-    def phase(self) -> str:
+    def phase(self):
         return self.machine.phase.value
 
-    def kinds(self, kind: str) -> list[dict[str, Any]]:
+    def kinds(self, kind):
         return [dict(record.fields) for record in self.log if record.kind == kind]
 
 
-def unpacked(data: bytes) -> dict[str, np.ndarray]:
+def unpacked(data):
     """G and D out of a whole pair."""
     values = np.frombuffer(data, np.float32).copy()
     return {"G": values[:5], "D": values[5:]}
 
 
-def is_finite(payload: bytes | memoryview) -> bool:
+def is_finite(payload):
     return all(map(math.isfinite, memoryview(payload).cast("f")))
 
 
-def _call(
-    connection: Connection,
-    frames: Frames,
-    is_finite: Callable[[bytes | memoryview], bool],
-    *,
-    has_keys: bool,
-) -> ev.Event:
+def _call(connection, frames, is_finite, *, has_keys):
     """What a caller's message is to whoever is called."""
     route, caller = connection.route, connection.caller if has_keys else None
     try:
@@ -114,7 +103,7 @@ def _call(
     return ev.Received(route=route, message=message, payload=payload, finite=finite, caller=caller)
 
 
-def _answer(peer: str, frames: Frames) -> ev.Event:
+def _answer(peer, frames):
     try:
         return ev.Answered(peer=peer, message=decode(frames)[0])
     except RemoteProtocolError:
@@ -124,15 +113,7 @@ def _answer(peer: str, frames: Frames) -> ev.Event:
 class Party:
     """Machines and the queues between them."""
 
-    def __init__(
-        self,
-        edges: Sequence[tuple[str, str]],
-        *,
-        groups: Any = JOINT,
-        seed: int = 0,
-        overrides: dict[str, dict[str, Any]] | None = None,
-        **common: Any,
-    ) -> None:
+    def __init__(self, edges, *, groups=JOINT, seed=0, overrides=None, **common):
         self._reset(seed)
         for node in sorted({node for edge in edges for node in edge}):
             neighbors = sorted({a if b == node else b for a, b in edges if node in (a, b)})
@@ -141,9 +122,7 @@ class Party:
                 choices["last_step"] = choices["last_step"](node)
             self.add(node, neighbors, groups=groups, **choices)
 
-    def add(
-        self, node: str, neighbors: Sequence[str], *, groups: Any = JOINT, **choices: Any
-    ) -> None:
+    def add(self, node, neighbors, *, groups=JOINT, **choices):
         """Somebody comes who has not started yet; or comes again, as another process."""
         identity = Identity(
             node=node,
@@ -152,7 +131,7 @@ class Party:
             boot=choices.pop("boot", f"{node}-boot-of-this-test"),
             scorer=choices.pop("scorer", ""),
         )
-        defaults: dict[str, Any] = {
+        defaults = {
             "iterations": 6,
             "exchange_every": 2,
             "net_bytes": {"G": 20, "D": 12},
@@ -169,34 +148,34 @@ class Party:
         for peer in neighbors:
             self.connections[node, peer] = Connection(node, peer)
 
-    def _reset(self, seed: int) -> None:
+    def _reset(self, seed):
         self.now = 0.0
         self.rng = np.random.default_rng(seed)
-        self.members: dict[str, Member] = {}
-        self.connections: dict[tuple[str, str], Connection] = {}
+        self.members = {}
+        self.connections = {}
         self.losses = 0
         self.chunk_bytes = 12
         self.samples = 10
         """That generators are scored by."""
-        self.frozen: set[str] = set()
+        self.frozen = set()
         self.has_keys = False
         """Whether nodes know who calls them by its key."""
-        self.work_s: dict[type, float] = {}
+        self.work_s = {}
         """How long work of some kinds takes; other work takes no time."""
-        self.slower: dict[str, float] = {}
+        self.slower = {}
         """Nodes whose work takes so many times longer."""
 
-    def _draw(self, ready: Sequence[str]) -> Sequence[str]:
+    def _draw(self, ready):
         return [self._any_of(ready)]
 
-    def _any_of(self, choices: Sequence[Any]) -> Any:
+    def _any_of(self, choices):
         return choices[self.rng.integers(len(choices)) if len(choices) > 1 else 0]
 
-    def start(self, *nodes: str) -> None:
+    def start(self, *nodes):
         for node in nodes or self.members:
             self.tell(node, ev.Started())
 
-    def tell(self, node: str, event: ev.Event) -> None:
+    def tell(self, node, event):
         """Feeds a machine and does what it says."""
         member = self.members[node]
         if member.close is not None:
@@ -206,7 +185,7 @@ class Party:
         for instruction in told:
             self._obey(node, member, instruction)
 
-    def _obey(self, node: str, member: Member, instruction: do.Instruction) -> None:
+    def _obey(self, node, member, instruction):
         match instruction:
             case do.Send():
                 self._send(node, instruction.peer, encode(instruction.message))
@@ -253,24 +232,24 @@ class Party:
                 lasts_s = self.work_s.get(type(instruction), 0.0)
                 member.done_s = self.now + lasts_s * self.slower.get(node, 1.0)
 
-    def _send_vector(self, node: str, order: do.SendVector, data: bytes) -> None:
+    def _send_vector(self, node, order, data):
         for chunk, payload in split(data, order, chunk_bytes=self.chunk_bytes):
             self._send(node, order.peer, encode(chunk, payload))
 
-    def _send(self, node: str, peer: str, frames: Frames) -> None:
+    def _send(self, node, peer, frames):
         connection = self.connections[node, peer]
         if connection.is_up:
             self._carry(connection.forward, frames)
 
-    def _carry(self, queue: deque[Frames], frames: Frames) -> None:
+    def _carry(self, queue, frames):
         """A message sets out; connections keep the order and lose nothing."""
         queue.append(frames)
 
     # -- steps -------------------------------------------------------------------------------------
 
-    def steps(self) -> list[Step]:
+    def steps(self):
         """Everything that can happen next, time apart."""
-        found: list[Step] = []
+        found = []
         for (a, b), connection in self.connections.items():
             if b not in self.members:
                 continue
@@ -292,10 +271,10 @@ class Party:
                 found.append(("work", node))
         return found
 
-    def _is_started(self, *nodes: str) -> bool:
+    def _is_started(self, *nodes):
         return all(self.members[node].phase != "idle" for node in nodes)
 
-    def take(self, step: Step) -> None:
+    def take(self, step):
         """Makes a step happen."""
         match step:
             case ("work", node):
@@ -306,7 +285,7 @@ class Party:
             case (kind, a, b):
                 self._connection_step(kind, self.connections[a, b])
 
-    def _connection_step(self, kind: str, connection: Connection) -> None:
+    def _connection_step(self, kind, connection):
         a, b = connection.caller, connection.callee
         if kind == "up":
             connection.number += 1
@@ -322,10 +301,10 @@ class Party:
         else:
             self.tell(a, _answer(b, connection.back.popleft()))
 
-    def _is_finite(self, payload: bytes | memoryview) -> bool:
+    def _is_finite(self, payload):
         return is_finite(payload)
 
-    def _finish_work(self, node: str) -> None:
+    def _finish_work(self, node):
         member = self.members[node]
         work, member.work = member.work, None
         match work:
@@ -354,15 +333,15 @@ class Party:
             case _:
                 self._finish_other(node, member, work)
 
-    def _merge(self, member: Member, order: do.Mix) -> dict[str, float]:
+    def _merge(self, member, order):
         """What mixing does to the networks, by default nothing; the share of each arrival."""
         del member
         return {arrival.exchange: 1 / (1 + len(order.arrivals)) for arrival in order.arrivals}
 
-    def _finish_other(self, node: str, member: Member, work: Any) -> None:
+    def _finish_other(self, node, member, work):
         raise AssertionError(f"no such work: {work}")
 
-    def timers(self) -> list[Step]:
+    def timers(self):
         """Timers that are set, the next one first."""
         due = sorted(
             (at_s, node, name)
@@ -372,13 +351,7 @@ class Party:
         )
         return [("timer", node, name) for _, node, name in due]
 
-    def settle(
-        self,
-        choose: Callable[[list[Step]], Step] | None = None,
-        *,
-        until: Callable[[], bool] = lambda: False,
-        limit: int = 20_000,
-    ) -> None:
+    def settle(self, choose=None, *, until=lambda: False, limit=20_000):
         """Takes steps until nothing is left to do; time passes only when nothing else happens."""
         for _ in range(limit):
             if until():
@@ -396,7 +369,7 @@ class Party:
             self.take(step)
         raise AssertionError("the party does not come to rest")
 
-    def _pass_time(self) -> bool:
+    def _pass_time(self):
         """Until the next piece of work is done, if no timer is due before."""
         awake = [m for node, m in self.members.items() if node not in self.frozen]
         timers = (at_s for member in awake for at_s in member.timers.values())
@@ -408,10 +381,10 @@ class Party:
 
     # -- checks ------------------------------------------------------------------------------------
 
-    def logged(self, kind: str) -> list[tuple[str, dict[str, Any]]]:
+    def logged(self, kind):
         return [(node, f) for node, member in self.members.items() for f in member.kinds(kind)]
 
-    def check_accounts(self) -> None:
+    def check_accounts(self):
         """Every vector sent was received or dropped, ids are unique, both ends tell one story."""
         sent = {fields["exchange"]: (node, fields) for node, fields in self.logged("vector_sent")}
         assert len(sent) == len(self.logged("vector_sent")), "an exchange id was used twice"
@@ -426,9 +399,9 @@ class Party:
             assert all(fields[name] == told[name] for name in ("round", "nets", "bytes"))
         self._check_ends(received)
 
-    def _check_ends(self, received: list[str]) -> None:
+    def _check_ends(self, received):
         """What was received was mixed or dropped, never both, never twice."""
-        ends: list[str] = []
+        ends = []
         for node, member in self.members.items():
             own = {f["exchange"] for f in member.kinds("vector_received")}
             mixed = [f["exchange"] for f in member.kinds("vector_mixed")]
@@ -439,5 +412,5 @@ class Party:
             assert judged == member.judged
         assert sorted(ends) == sorted(received)
 
-    def check_closed(self) -> None:
+    def check_closed(self):
         assert all(member.close is not None for member in self.members.values()), "still running"

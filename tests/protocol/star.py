@@ -1,8 +1,5 @@
 """A party with a coordinator and workers, who are neighbors of each other as well."""
 
-from collections.abc import Sequence
-from typing import Any
-
 import numpy as np
 
 from p2pgan.protocol import events as ev
@@ -18,7 +15,6 @@ from p2pgan.protocol.coordinator.settings import (
 )
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Member as Row
-from p2pgan.protocol.settings import NodeSettings
 from tests.protocol.party import Connection, Member, Party
 
 MODEL_BYTES = 32
@@ -26,11 +22,11 @@ BATCHES_BYTES = 24
 FEEDBACK_BYTES = 12
 
 
-def address(name: str) -> str:
+def address(name):
     return f"tcp://{name}:5550"
 
 
-def words(*values: float) -> bytes:
+def words(*values):
     return np.array(values, np.float32).tobytes()
 
 
@@ -39,26 +35,26 @@ class Star(Party):
 
     def __init__(
         self,
-        workers: int,
-        system: str,
+        workers,
+        system,
         *,
-        slots: int = 0,
-        seed: int = 0,
-        rule: dict[str, Any] | None = None,
-        overrides: dict[str, dict[str, Any]] | None = None,
-        work_s: dict[type, float] | None = None,
-        slower: dict[str, float] | None = None,
-        **common: Any,
-    ) -> None:
+        slots=0,
+        seed=0,
+        rule=None,
+        overrides=None,
+        work_s=None,
+        slower=None,
+        **common,
+    ):
         self._reset(seed)
         self.work_s, self.slower = work_s or {}, slower or {}
         self.names = [f"w{index}" for index in range(workers)]
         self.founders = tuple(self.names)
-        self.welcome: dict[str, Any] | str = "nobody may come"
+        self.welcome = "nobody may come"
         """Settings of arrivals, if there may be any."""
         self.welcome = common.pop("arrivals", self.welcome)
         self.slots = slots or workers
-        self.system: Any = self._system()
+        self.system = self._system()
         if system != "fl":
             self.system = MdGan(
                 batches_bytes=BATCHES_BYTES,
@@ -70,11 +66,11 @@ class Star(Party):
         self.rule = rule or {}
         self.common = {"iterations": 6, "exchange_every": 2, **common}
         self.overrides = overrides or {}
-        self.feedback: dict[str, bytes] = {}
+        self.feedback = {}
         """What workers say in place of feedback."""
         self.boots = 0
-        self.killed: set[str] = set()
-        self.past: list[tuple[str, Member]] = []
+        self.killed = set()
+        self.past = []
         """Members that were started again since."""
         for node in ["coordinator", *self.names]:
             self.members[node] = Member(self._settings(node))
@@ -83,11 +79,11 @@ class Star(Party):
                 if a != b:
                     self.connections[a, b] = Connection(a, b)
 
-    def _system(self) -> FlGan:
+    def _system(self):
         """FL-GAN, as both sides know it."""
         return FlGan(model_bytes=MODEL_BYTES)
 
-    def _settings(self, node: str, state: bytes = b"") -> NodeSettings:
+    def _settings(self, node, state=b""):
         self.boots += 1
         architecture = self.overrides.get(node, {}).pop("architecture", "same")
         identity = Identity(
@@ -116,7 +112,7 @@ class Star(Party):
             **common,
         )
 
-    def _arrivals(self) -> JoinSettings | str:
+    def _arrivals(self):
         if isinstance(self.welcome, str):
             return self.welcome
         return JoinSettings(
@@ -125,27 +121,27 @@ class Star(Party):
             **{"charter": lambda rows: b"the run", **self.welcome},
         )
 
-    def _rule(self) -> Selection | Placing:
+    def _rule(self):
         if isinstance(self.system, FlGan):
             return Selection(**{"select": lambda ready, round_: (ready, len(ready)), **self.rule})
-        choices: dict[str, Any] = {
+        choices = {
             "first": dict(enumerate(self.names[: self.slots])),
             "replacement": self._replacement,
             "moved": self._moved,
         }
         return Placing(**{**choices, **self.rule})
 
-    def _moved(self, places: Any, workers: Sequence[str]) -> dict[int, str]:
+    def _moved(self, places, workers):
         chosen = self.rng.choice(len(workers), len(places), replace=False).tolist()
         return {slot: workers[index] for slot, index in zip(sorted(places), chosen, strict=True)}
 
-    def _replacement(self, slot: int, places: Any, workers: Sequence[str]) -> Any:
+    def _replacement(self, slot, places, workers):
         idle = [worker for worker in workers if worker not in places.values()]
         assert slot not in places
         source = min(places) if places else None
         return (source, idle[0]) if idle else None
 
-    def join(self, node: str) -> None:
+    def join(self, node):
         """Somebody comes while the run is on, and knows the coordinator alone."""
         self.names.append(node)
         self.members[node] = Member(self._settings(node))
@@ -154,7 +150,7 @@ class Star(Party):
 
     # -- what goes wrong ---------------------------------------------------------------------------
 
-    def kill(self, node: str) -> None:
+    def kill(self, node):
         """Without a word."""
         self.killed.add(node)
         member = self.members[node]
@@ -167,7 +163,7 @@ class Star(Party):
                 if connection.callee == node:
                     self.tell(connection.caller, ev.LinkDown(peer=node))
 
-    def restart(self, node: str, state: bytes = b"") -> None:
+    def restart(self, node, state=b""):
         """Starts a node again that was killed or has ended."""
         self.past.append((node, self.members[node]))
         self.members[node] = Member(self._settings(node, state))
@@ -183,7 +179,7 @@ class Star(Party):
 
     # -- work --------------------------------------------------------------------------------------
 
-    def _finish_other(self, node: str, member: Member, work: Any) -> None:
+    def _finish_other(self, node, member, work):
         match work:
             case do.Average():
                 share = 1 / len(work.updates)
@@ -217,7 +213,7 @@ class Star(Party):
                 self.tell(node, ev.CriticismDone(data=data, loss_g=1.0, loss_d=2.0, train_s=0.1))
             case do.Pack():
                 is_model = isinstance(self.system, FlGan)
-                settings: Any = member.settings
+                settings = member.settings
                 model_bytes = settings.system.model_bytes if is_model else 0
                 data = bytes(model_bytes) if is_model else words(1, 2, 3)
                 self.tell(node, ev.Packed(data=data, number=7))
@@ -227,14 +223,14 @@ class Star(Party):
     # -- checks ------------------------------------------------------------------------------------
 
     @property
-    def coordinator(self) -> Member:
+    def coordinator(self):
         return self.members["coordinator"]
 
-    def logged(self, kind: str) -> list[tuple[str, dict[str, Any]]]:
+    def logged(self, kind):
         everybody = [*self.past, *self.members.items()]
         return [(node, fields) for node, member in everybody for fields in member.kinds(kind)]
 
-    def check_accounts(self) -> None:
+    def check_accounts(self):
         """As among peers, but that the dead do not end their accounts."""
         quiet = ("batches", "feedback", "relay", "shares")
         sent = {fields["exchange"]: (node, fields) for node, fields in self.logged("vector_sent")}

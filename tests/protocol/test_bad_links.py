@@ -1,9 +1,5 @@
 """Peers over connections that lose, repeat, overtake and spoil what they carry."""
 
-from collections import deque
-from collections.abc import Callable
-from typing import Any
-
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -19,11 +15,10 @@ from p2pgan.protocol.messages import (
     Hello,
     Leave,
     LeaveAck,
-    Message,
     VectorAck,
     Welcome,
 )
-from tests.protocol.party import Frames, Party
+from tests.protocol.party import Party
 from tests.protocol.star import Star
 
 PAIR = [("A", "B")]
@@ -43,12 +38,12 @@ class Weather(Party):
 
     rates: dict[str, float]
 
-    def __init__(self, *args: Any, rates: dict[str, float], **choices: Any) -> None:
+    def __init__(self, *args, rates, **choices):
         self.rates = rates
         super().__init__(*args, **choices)
         self.work_s = {do.Train: ROUND_S}
 
-    def _carry(self, queue: deque[Frames], frames: Frames) -> None:
+    def _carry(self, queue, frames):
         if self._happens("loss"):
             return
         if self._happens("corruption"):
@@ -60,10 +55,10 @@ class Weather(Party):
                 place = int(self.rng.integers(len(queue) + 1))
             queue.insert(place, frames)
 
-    def _happens(self, what: str) -> bool:
+    def _happens(self, what):
         return bool(self.rng.random() < self.rates.get(what, 0.0))
 
-    def _spoiled(self, frames: Frames) -> Frames:
+    def _spoiled(self, frames):
         changed = [bytearray(frame) for frame in frames]
         if len(changed) == 1:
             changed[0][:] = b"rubbish"
@@ -72,16 +67,16 @@ class Weather(Party):
             changed[1][bit // 8] ^= 1 << bit % 8
         return [bytes(frame) for frame in changed]
 
-    def run_for(self, seconds: float) -> None:
+    def run_for(self, seconds):
         end_s = self.now + seconds
         self.settle(until=lambda: self.now >= end_s)
 
-    def states(self) -> set[tuple[str, bool]]:
+    def states(self):
         """Whether vectors can go there, and come from there, for every link."""
         found = [member.machine.statistics() for member in self.members.values()]
         return {(peer.state, peer.greeted_us) for node in found for peer in node.peers}
 
-    def check_every_vector_ends_once(self) -> None:
+    def check_every_vector_ends_once(self):
         sent = [fields["exchange"] for _, fields in self.logged("vector_sent")]
         received = [fields["exchange"] for _, fields in self.logged("vector_received")]
         dropped = [fields["exchange"] for _, fields in self.logged("vector_dropped")]
@@ -153,9 +148,9 @@ def test_a_bad_link_carries_vectors_all_the_time(what, seed):
 def test_lost_farewells_delay_nobody_beyond_the_drain_time(rates, seed):
     party = Weather(RING, rates=rates, seed=seed, iterations=4, wait_s=1.0, drain_s=3.0)
     party.start()
-    ends_s: dict[str, float] = {}
+    ends_s = {}
 
-    def note_ends() -> bool:
+    def note_ends():
         for node, member in party.members.items():
             if member.phase == "leaving":
                 ends_s.setdefault(node, party.now + 3.0)
@@ -180,7 +175,7 @@ def test_an_answer_that_is_lost_is_asked_for_again():
 class DeafStar(Weather, Star):
     """A coordinator and workers whose handshakes get lost, and nothing else."""
 
-    def _carry(self, queue: deque[Frames], frames: Frames) -> None:
+    def _carry(self, queue, frames):
         if isinstance(decode(frames)[0], Hello | Welcome):
             super()._carry(queue, frames)
         else:
@@ -249,7 +244,7 @@ def test_the_rest_of_what_was_dropped_is_ignored(party_of):
     assert party.members["A"].machine.statistics().peers[0].faults == 0
 
 
-def listener(party_of: Callable[..., Any]) -> Any:
+def listener(party_of):
     """A, which has welcomed B and trains for ever."""
     party = party_of(PAIR, iterations=10_000)
     party.work_s = {do.Train: 1e9}
@@ -258,26 +253,26 @@ def listener(party_of: Callable[..., Any]) -> Any:
     return party
 
 
-def tell_part(party: Any, boot: str, counter: int, index: int) -> None:
+def tell_part(party, boot, counter, index):
     """One half of a vector."""
     message = chunk(boot, counter, begin=16 * index, end=16 * index + 16)
     party.tell("A", ev.Received(route=b"B", message=message, payload=bytes(16)))
 
 
-def counter_of(fields: Any) -> int:
+def counter_of(fields):
     return int(fields["exchange"].rsplit(".", 1)[1])
 
 
 # -- hostile peers ---------------------------------------------------------------------------------
 
 
-def hello(boot: str) -> Hello:
+def hello(boot):
     return Hello(
         clock=1, protocol=PROTOCOL_VERSION, run="run", node="B", architecture="same", boot=boot
     )
 
 
-def chunk(boot: str, counter: int, data: bytes = bytes(32), **changes: Any) -> Chunk:
+def chunk(boot, counter, data=bytes(32), **changes):
     """Of a vector of B's, whole if nothing else is said."""
     fields = {"begin": 0, "end": 32, "digest": digest_of(data), "total_bytes": 32, **changes}
     exchange = f"B.{boot[:8]}.{counter}"
@@ -310,11 +305,11 @@ def test_rubbish_costs_a_bounded_log(party_of, talk):
     assert len(party.members["A"].kinds("peer_refused")) <= 1
 
 
-def rubbish_of(kind: str, counter: int) -> ev.Event:
+def rubbish_of(kind, counter):
     boot = "boot-of-B"
     if kind == "malformed":
         return ev.Malformed(route=b"B")
-    messages: dict[str, Message] = {
+    messages = {
         "digest": chunk(boot, counter, digest=b"\0" * 16),
         "order": chunk(boot, counter, begin=16),
         "begun": chunk(boot, counter, end=12),
@@ -396,7 +391,7 @@ def test_nothing_of_a_former_boot_has_any_effect(party_of, before, after, is_dow
     assert machine.statistics().peers[0].received == was.received + 1
 
 
-def met_old(party: Any) -> None:
+def met_old(party):
     """A has met B's former boot, both ways, has sent it a vector, and has got a part of one."""
     party.start("A")
     party.tell("A", ev.LinkUp(peer="B"))
@@ -409,7 +404,7 @@ def met_old(party: Any) -> None:
     assert party.members["A"].machine.statistics().held_bytes == 16
 
 
-def say_late(party: Any, message: Message) -> None:
+def say_late(party, message):
     """Over the connection that the former boot had made."""
     payload = b""
     if isinstance(message, Chunk):

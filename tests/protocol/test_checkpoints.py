@@ -1,7 +1,6 @@
 """Nodes that save amid the run, with a disk that may be full, and go on from there."""
 
 from itertools import pairwise
-from typing import Any
 
 import msgspec
 import pytest
@@ -16,7 +15,7 @@ from p2pgan.protocol.stopping import Chore
 PAIR = [("A", "B")]
 
 
-def lives(party: Any, node: str, *kinds: str) -> list[str]:
+def lives(party, node, *kinds):
     """The kinds of a node's records, of those that are asked for, in order."""
     return [record.kind for record in party.members[node].log if record.kind in kinds]
 
@@ -48,7 +47,7 @@ def test_a_full_disk_amid_the_run_is_told_and_borne(party_of):
     party.members["A"].has_full_disk = True
     party.start()
 
-    def is_last() -> bool:
+    def is_last():
         return len(party.members["A"].kinds("round_finished")) == 3
 
     party.settle(until=is_last)
@@ -115,9 +114,9 @@ def test_after_a_failure_the_next_try_comes_soon_and_then_later(party_of):
     party.work_s = {do.Train: 100.0}
     party.members["A"].has_full_disk = True
     party.start()
-    failed: list[float] = []
+    failed = []
 
-    def note() -> bool:
+    def note():
         if len(party.members["A"].kinds("checkpoint_failed")) > len(failed):
             failed.append(party.now)
         return len(failed) == 4
@@ -192,7 +191,7 @@ def test_a_coordinator_bears_a_full_disk_as_well(star_of, system):
     assert star.coordinator.kinds("checkpoint_saved")
 
 
-def state(round_: int, iterations: int) -> bytes:
+def state(round_, iterations):
     """What a peer has saved that has exchanged nothing."""
     return msgspec.msgpack.encode(PeerState(round=round_, iterations=iterations, clock=9))
 
@@ -214,10 +213,10 @@ def test_a_peer_goes_on_where_it_was(party_of, done, asked, rounds):
     """Rounds keep their length and their numbers, also where one was cut short, or was the last."""
     party = party_of(PAIR, iterations=7, overrides={"A": {"state": state(done // 2, done)}})
     party.start()
-    trained: list[int] = []
-    work: list[Any] = [None]
+    trained = []
+    work = [None]
 
-    def note() -> bool:
+    def note():
         now = party.members["A"].work
         if isinstance(now, do.Train) and now is not work[0]:
             trained.append(now.iterations)

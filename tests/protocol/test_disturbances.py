@@ -1,7 +1,6 @@
 """Runs with a coordinator in which much goes wrong, in any order."""
 
 from itertools import product
-from typing import Any
 
 import msgspec
 import pytest
@@ -20,7 +19,6 @@ from p2pgan.protocol.messages import (
     Holding,
     Leave,
     LeaveAck,
-    Message,
     Move,
     Release,
     VectorAck,
@@ -31,12 +29,12 @@ from tests.selection import examples
 QUICK = settings(max_examples=examples(40), suppress_health_check=[HealthCheck.too_slow])
 
 
-def quiet_steps(star: Any, count: int) -> None:
+def quiet_steps(star, count):
     steps = iter(range(count))
     star.settle(until=lambda: next(steps, None) is None)
 
 
-def disturb(star: Any, data: st.DataObject) -> None:
+def disturb(star, data):
     """One thing that goes wrong."""
     kinds = ["down", "down", "down", "timer", "freeze", "thaw", "late", "restart", "stop", "kill"]
     what = data.draw(st.sampled_from(kinds))
@@ -68,16 +66,16 @@ def disturb(star: Any, data: st.DataObject) -> None:
         again(star, data)
 
 
-def again(star: Any, data: st.DataObject) -> None:
+def again(star, data):
     """The coordinator dies, and is started again from its last checkpoint."""
-    member: Any = star.coordinator
+    member = star.coordinator
     if member.close is None and member.phase not in ("saving", "leaving"):
         if data.draw(st.booleans()):
             star.kill("coordinator")
         else:
             star.tell("coordinator", ev.StopRequested())
             star.settle(until=lambda: star.coordinator.close is not None)
-        end: Any = member.close
+        end = member.close
         if end.reason in ("killed", "stopped"):
             star.restart("coordinator", (member.states or [b""])[-1])
 
@@ -183,7 +181,7 @@ def test_nothing_that_a_peer_says_raises(star_of, seed, lead, talk):
             assert star.members[target].machine.statistics().held_bytes <= 40 * max(SIZES)
 
 
-def say(star: Any, target: str, message: Message, *, is_answer: bool) -> None:
+def say(star, target, message, *, is_answer):
     """The target hears it from a peer that it has welcomed, if there is one."""
     neighborhood = star.members[target].machine._neighborhood
     routes = sorted(neighborhood.routes)

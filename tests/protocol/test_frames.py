@@ -1,7 +1,6 @@
 """The codec: what goes in comes out, and arbitrary bytes give a message or one kind of error."""
 
 from contextlib import suppress
-from typing import Any
 
 import msgspec
 import pytest
@@ -44,7 +43,7 @@ names = st.text(printable, min_size=1, max_size=MAX_NAME_CHARS)
 texts = st.text(printable, max_size=MAX_TEXT_CHARS)
 counts = st.integers(0, 2**62)
 exchanges = st.text(printable, min_size=1, max_size=MAX_EXCHANGE_CHARS)
-plain: st.SearchStrategy[Message] = st.one_of(
+plain = st.one_of(
     st.builds(
         Hello,
         clock=counts,
@@ -125,7 +124,7 @@ def test_a_wrong_bit_is_noticed(message, data):
         decode([bytes(broken), *rest])
 
 
-HELLO: dict[str, Any] = {
+HELLO = {
     "type": "hello",
     "clock": 1,
     "protocol": 1,
@@ -136,7 +135,7 @@ HELLO: dict[str, Any] = {
 }
 
 
-def header_of(fields: dict[str, Any]) -> bytes:
+def header_of(fields):
     return sealed(msgspec.msgpack.encode(fields))
 
 
@@ -234,14 +233,14 @@ def test_the_longest_message_fits():
 DATA = bytes(range(200))
 
 
-def pieces(data: bytes = DATA, chunk_bytes: int = 64) -> list[tuple[Chunk, memoryview]]:
+def pieces(data=DATA, chunk_bytes=64):
     order = SendVector(
         peer="B", exchange="A.b.1", nets=("G", "D"), round=3, clock=7, purpose="judge", origin="A"
     )
     return list(split(data, order, chunk_bytes=chunk_bytes))
 
 
-def assembler(first: Chunk, expected_bytes: int = len(DATA)) -> Assembler:
+def assembler(first, expected_bytes: int = len(DATA)):
     return Assembler("A", first, expected_bytes=expected_bytes)
 
 
@@ -267,12 +266,12 @@ def test_the_pieces_are_views_not_copies():
     assert all(payload.obj is DATA for _, payload in pieces())
 
 
-def reason_of(change: dict[str, Any], payload: bytes | None = None) -> str:
+def reason_of(change, payload=None):
     """Why a vector is not taken whose second chunk is changed."""
     sent = pieces()
     joined = assembler(sent[0][0])
 
-    def take_all() -> None:
+    def take_all():
         for i, (chunk, view) in enumerate(sent):
             changed = msgspec.structs.replace(chunk, **change) if i == 1 else chunk
             joined.add(changed, payload if payload is not None and i == 1 else view, finite=True)

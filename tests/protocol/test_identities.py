@@ -1,16 +1,14 @@
 """Who a caller is: its key says so, and no name or route that it gives."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.messages import PROTOCOL_VERSION, Chunk, Fetch, Hello, Leave, Message, Refuse
+from p2pgan.protocol.messages import PROTOCOL_VERSION, Chunk, Fetch, Hello, Leave, Refuse
 from tests.protocol.party import Party
 
 
-def hello(node: str, boot: str = "of-a-thief") -> Hello:
+def hello(node, boot="of-a-thief"):
     return Hello(
         clock=1, protocol=PROTOCOL_VERSION, run="run", node=node, architecture="same", boot=boot
     )
@@ -26,10 +24,10 @@ def party():
     return party
 
 
-def meet(party: Party, *peers: str) -> None:
+def meet(party, *peers):
     """Goes on until A and these peers know each other."""
 
-    def has_met() -> bool:
+    def has_met():
         links = party.members["A"].machine.statistics().peers
         met = {link.peer for link in links if link.state == "ready" and link.greeted_us}
         return met >= {*peers}
@@ -38,11 +36,11 @@ def meet(party: Party, *peers: str) -> None:
     assert has_met()
 
 
-def say(party: Party, caller: str, message: Message, route: bytes = b"theirs", **more: Any) -> None:
+def say(party, caller, message, route=b"theirs", **more):
     party.tell("A", ev.Received(route=route, message=message, caller=caller, **more))
 
 
-def route_of(party: Party, caller: str) -> bytes:
+def route_of(party, caller):
     return party.connections[caller, "A"].route
 
 

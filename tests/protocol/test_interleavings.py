@@ -1,6 +1,6 @@
 """Any order of what can happen, and anything that a peer may say."""
 
-from typing import Any, get_args
+from typing import get_args
 
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -56,7 +56,7 @@ def test_any_order_of_deliveries_losses_and_stops(party_of, last_step, data):
     party.check_accounts()
 
 
-def disturb(party: Any, data: st.DataObject) -> None:
+def disturb(party, data):
     """One thing that goes wrong, or a wish to stop."""
     node = data.draw(st.sampled_from(sorted(party.members)))
     what = data.draw(st.sampled_from(["down", "down", "down", "stop", "abort", "timer"]))
@@ -146,7 +146,7 @@ def test_nothing_that_a_peer_says_raises(party_of, last_step, talk):
         listen(party_of, last_step, None, way, talk)
 
 
-def listen(party_of: Any, last_step: Any, name: str | None, way: str, talk: Any) -> None:
+def listen(party_of, last_step, name, way, talk):
     steps = {} if name is None else {"last_step": last_step(name, PAIR, rounds=5)}
     if way == "mass":
         steps["weighting"] = SumWeights(conserves=True)
@@ -157,7 +157,7 @@ def listen(party_of: Any, last_step: Any, name: str | None, way: str, talk: Any)
     party.start("A")
     machine.handle(ev.LinkUp(peer="B"), 0.0)
     for message, source, payload, finite in talk:
-        event: ev.Event = ev.Answered(peer="B", message=message)
+        event = ev.Answered(peer="B", message=message)
         if source != "answer":
             event = ev.Received(
                 route=source.encode(), message=message, payload=payload, finite=finite

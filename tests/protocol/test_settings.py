@@ -1,7 +1,5 @@
 """Settings and the Lamport clock."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.errors import LocalProtocolError
@@ -11,9 +9,9 @@ from p2pgan.protocol.settings import MAX_CLOCK_JUMP, PRESETS, PeerSettings, Timi
 from p2pgan.record.schema import PeerJoined
 
 
-def settings(**changes: Any) -> PeerSettings:
+def settings(**changes):
     identity = Identity(node=changes.pop("node", "A"), run="run", architecture="same", boot="boot")
-    fields: dict[str, Any] = {
+    fields = {
         "neighbors": ("B", "C"),
         "groups": (("G", "D"),),
         "net_bytes": {"G": 8, "D": 4},

@@ -1,10 +1,7 @@
 """A node whose neighbors say that somebody else goes by its id."""
 
-from typing import Any
-
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.messages import Refuse
-from tests.protocol.party import Party
 
 STAR = [("A", "B"), ("A", "C"), ("A", "D")]
 
@@ -14,7 +11,7 @@ def test_one_neighbor_alone_cannot_talk_a_node_out_of_its_id(party_of):
     party.start()
     machine = party.members["A"].machine
 
-    def ready() -> list[str]:
+    def ready():
         return [peer.peer for peer in machine.statistics().peers if peer.state == "ready"]
 
     party.settle(until=lambda: len(ready()) == 3)
@@ -27,7 +24,7 @@ def test_one_neighbor_alone_cannot_talk_a_node_out_of_its_id(party_of):
     assert party.members["A"].close.reason == "refused", "two against one"
 
 
-def gathering(party: Party, *deniers: str) -> Any:
+def gathering(party, *deniers):
     """A has just started, and these are the first to answer: its id is another's, they say."""
     party.start("A")
     for peer in deniers:

@@ -13,7 +13,7 @@ from tests.protocol.cores import PEERS, new_core
 times = st.lists(st.floats(0, 1e4), min_size=KNOWN_MIN, max_size=2 * REMEMBERED)
 
 
-def after(times_s: list[float], **settings: float) -> float:
+def after(times_s, **settings):
     deadline = Deadline(DeadlineSettings(**settings))
     for time_s in times_s:
         deadline.observe(time_s)
@@ -120,8 +120,8 @@ def test_nothing_is_forgotten_and_nothing_due_in_vain(steps):
     """Against a plain table of times; the shell's timer is played as a shell would."""
     core = new_core()
     alarms = Alarms[str](core, TIMER)
-    due_s: dict[str, float] = {}
-    timer_s: float | None = None
+    due_s = {}
+    timer_s = None
     for what, peer, number in steps:
         if what == "put":
             alarms.put(peer, number)

@@ -1,8 +1,5 @@
 """What somebody at a node may wish while it runs: that it pauses, goes on, or scores; and hangs."""
 
-from collections.abc import Callable
-from typing import Any
-
 import pytest
 
 from p2pgan.protocol import events as ev
@@ -12,7 +9,7 @@ PAIR = [("A", "B")]
 WISHES = [ev.PauseRequested(), ev.ResumeRequested(), ev.ScoresRequested()]
 
 
-def training_party(party_of: Callable[..., Any], **choices: Any) -> Any:
+def training_party(party_of, **choices):
     """Two peers; A is amid its first round, which takes longer than anything else."""
     party = party_of(PAIR, **{"exchange_every": 10, "iterations": 20, **choices})
     party.work_s = {do.Train: 1.0}

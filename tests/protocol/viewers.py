@@ -1,8 +1,6 @@
 """A party whose members have partial views."""
 
-from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
 
 import numpy as np
 
@@ -10,24 +8,21 @@ from p2pgan.node.machine_inputs import shuffled
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.links.partial import ViewLinks
-from p2pgan.protocol.membership.hyparview import PartialViews
-from p2pgan.protocol.messages import PROTOCOL_VERSION, Contact, Hello, Member, Message
+from p2pgan.protocol.messages import PROTOCOL_VERSION, Contact, Hello, Member
 from p2pgan.protocol.settings import PRESETS, MembershipSettings, OverlaySettings, ViewSettings
 from tests.protocol.company import ROUND_S, Company, address
 
 ACTIVE, PASSIVE = 3, 6
 
 
-def contact(node: str) -> Contact:
+def contact(node):
     return Contact(node=node, address=address(node))
 
 
 class Viewers(Company):
     """Nodes that begin with their neighbors in `edges`, and know no others."""
 
-    def __init__(
-        self, edges: Sequence[Sequence[str]], knows: Callable[[str], bool] = lambda node: True
-    ) -> None:
+    def __init__(self, edges, knows=lambda node: True):
         self._reset(0)
         self.work_s, self.side, self._knows = {do.Train: ROUND_S}, set(), knows
         self.chunk_bytes = 32
@@ -36,7 +31,7 @@ class Viewers(Company):
         self.start()
         self.run(0.5)
 
-    def seat(self, node: str, neighbors: Sequence[str], *, is_new: bool = False) -> None:
+    def seat(self, node, neighbors, *, is_new=False):
         membership = MembershipSettings(
             members=tuple(Member(node=one, address=address(one)) for one in (node, *neighbors)),
             timing=PRESETS["lan"],
@@ -47,22 +42,22 @@ class Viewers(Company):
         around = OverlaySettings(membership=membership, views=sizes, is_new=is_new)
         self.add(node, neighbors, around=around, iterations=2000, wait_s=5.0, drain_s=2.0)
 
-    def come(self, node: str, member: str, **choices: Any) -> None:
+    def come(self, node, member, **choices):
         self.seat(node, [member], is_new=True)
         self.start(node)
 
-    def links(self, node: str) -> ViewLinks:
+    def links(self, node):
         links = self.members[node].machine._attachment
         assert isinstance(links, ViewLinks)
         return links
 
-    def views(self, node: str) -> PartialViews:
+    def views(self, node):
         return self.links(node).membership.views
 
-    def losses_of(self, node: str) -> list[tuple[str, str]]:
+    def losses_of(self, node):
         return [(one["peer"], one["reason"]) for one in self.members[node].kinds("peer_lost")]
 
-    def call(self, node: str, caller: str, *messages: Message) -> list[Message]:
+    def call(self, node, caller, *messages):
         """What a node answers to a caller that is not of the party, and greets it first."""
         hello = Hello(
             clock=0,
@@ -83,6 +78,6 @@ class Viewers(Company):
             member.machine.validate_all()
         return answers
 
-    def says(self, peer: str, node: str, message: Message) -> None:
+    def says(self, peer, node, message):
         """A member sends what its machine would not."""
         self.tell(node, ev.Answered(peer=peer, message=message))

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from datetime import UTC, datetime, timedelta
 from itertools import chain
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import NamedTuple
 
 import pytest
 from hypothesis import given
@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from p2pgan.record.order import LogMerger, in_time
 from p2pgan.record.schema import PeerJoined, Record, VectorDropped, VectorReceived, VectorSent
 
-START: Final = datetime(2031, 1, 1, tzinfo=UTC)
-NODES: Final = "abcd"
+START = datetime(2031, 1, 1, tzinfo=UTC)
+NODES = "abcd"
 
 Logs = dict[Path, list[Record]]
 
@@ -44,11 +44,11 @@ skews = st.fixed_dictionaries({node: st.integers(-20, 20) for node in NODES})
 
 def played(history, skew_s):
     """Nodes that send to each other; a vector arrives when its receiver has its next turn."""
-    logs: Logs = defaultdict(list)
-    seq: Counter[str] = Counter()
-    processes: Counter[str] = Counter()
-    clocks: Counter[str] = Counter()
-    coming: dict[str, list[tuple[str, str, int]]] = defaultdict(list)
+    logs = defaultdict(list)
+    seq = Counter()
+    processes = Counter()
+    clocks = Counter()
+    coming = defaultdict(list)
     now_s = 0
 
     def write(step, body):
@@ -75,7 +75,7 @@ def played(history, skew_s):
             clocks[step.node] = 0
         for exchange, sender, clock in coming.pop(step.node, []):
             clocks[step.node] = max(clocks[step.node], clock)
-            common: dict[str, Any] = {"peer": sender, "round": 1, "nets": ["G"]}
+            common = {"peer": sender, "round": 1, "nets": ["G"]}
             if number % 3:
                 write(step, VectorReceived(exchange=exchange, bytes=1, **common))
             else:
@@ -102,7 +102,7 @@ def merged(order, logs):
 
 def check(records, logs):
     """All are there, in the order of their log, and no receipt is before its sending."""
-    told: Logs = defaultdict(list)
+    told = defaultdict(list)
     place = {}
     for number, record in enumerate(records):
         told[Path(record.node)].append(record)
@@ -145,7 +145,7 @@ def test_logs_that_grow_are_put_in_order_look_by_look(history, skew_s, cuts):
     logs = played(history, skew_s)
     growing = LogMerger(is_growing=True)
     seen = dict.fromkeys(logs, 0)
-    records: list[Record] = []
+    records = []
     for cut in (*cuts, *[dict.fromkeys(NODES, len(history) * 2)] * (len(history) + 1)):
         new = {}
         for path, log in logs.items():
@@ -153,7 +153,7 @@ def test_logs_that_grow_are_put_in_order_look_by_look(history, skew_s, cuts):
             new[path] = log[seen[path] : until]
             seen[path] = until
         records += merged(growing, new)
-    told: Logs = defaultdict(list)
+    told = defaultdict(list)
     for record in records:
         told[Path(record.node)].append(record)
     assert told == logs

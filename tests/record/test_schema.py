@@ -38,7 +38,7 @@ CONTRACTED = {
     "fault_injected",
 }
 
-PLAIN: dict[Any, st.SearchStrategy[Any]] = {
+PLAIN = {
     str: st.text(),
     bool: st.booleans(),
     int: st.integers(-(2**63), 2**63 - 1),

@@ -144,9 +144,6 @@ def test_scores_are_grouped_by_round_or_else_by_the_share_of_time(share, every, 
     assert moment_of(7, share, every, times=4) == moment
 
 
-Looks = list[tuple[int, str, list[float | None]]]
-
-
 def record(node, body):
     return Record(
         schema="1.0",
@@ -179,7 +176,7 @@ def test_looks_are_in_order_and_the_last_of_each_node_counts():
 
 def test_looks_of_nodes_that_keep_their_own_pace_go_together():
     """Those after nearly the same iterations; who came late has none of the first."""
-    looks: Looks = [(10, "0", [0.1]), (20, "0", [0.2]), (30, "0", [0.3])]
+    looks = [(10, "0", [0.1]), (20, "0", [0.2]), (30, "0", [0.3])]
     found = recognitions([*looks, (19, "1", [0.4]), (28, "1", [0.5])])
     assert found.looks == {
         10: {"0": [0.1]},

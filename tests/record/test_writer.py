@@ -355,7 +355,7 @@ def test_closing_writes_what_waits(disk):
 
 def test_a_mistake_of_ours_costs_the_lines_at_hand_and_holds_up_nobody(monkeypatch):
     monkeypatch.setattr(threading, "excepthook", lambda told: None)
-    written: list[bytes] = []
+    written = []
 
     def append(lines):
         if not written:

@@ -4,7 +4,6 @@ import os
 import threading
 import zlib
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -94,7 +93,7 @@ def test_old_parts_are_compressed(tmp_path):
 def test_nothing_is_lost_or_doubled_whenever_the_process_dies(tmp_path, monkeypatch):
     """At each of the calls that change what lies where, and then once more while it goes on."""
     left = 0
-    opened: list[Any] = []
+    opened = []
 
     def mortal(owner, name):
         call = getattr(owner, name)
@@ -119,7 +118,7 @@ def test_nothing_is_lost_or_doubled_whenever_the_process_dies(tmp_path, monkeypa
     deaths = 0
     for moment in range(1, 100):
         path = tmp_path / str(moment) / "events.jsonl"
-        written: list[bytes] = []
+        written = []
         for _ in range(3):
             left = moment
             is_dead = False

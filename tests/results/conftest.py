@@ -1,7 +1,5 @@
 """A finished run that tests of results share."""
 
-from pathlib import Path
-
 import pytest
 
 from p2pgan.config.run import RunConfig
@@ -11,7 +9,7 @@ from tests.plan.experiments import NOWHERE
 
 
 @pytest.fixture(scope="session")
-def finished(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def finished(tmp_path_factory):
     """Two nodes after 40 iterations."""
     config = RunConfig(nodes=2, iterations=40, device="cpu", score=ScoreConfig(samples=50))
     out = tmp_path_factory.mktemp("runs") / "tiny"

@@ -1,7 +1,6 @@
 """Whose generator is taken when nobody names a node."""
 
 from dataclasses import replace
-from pathlib import Path
 
 import networkx as nx
 import pytest
@@ -13,13 +12,13 @@ from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.defaults import with_settings
-from p2pgan.record.schema import Body, Scores
+from p2pgan.record.schema import Scores
 from p2pgan.results.best_node import taken
 from p2pgan.results.saved import Run
 from tests.cli.saved_runs import initial
 
 
-def run_of(path: Path, saved: str) -> Run:
+def run_of(path, saved):
     """A run of three nodes, with a file where networks of some would be."""
     path.joinpath("run.toml").write_text(to_toml(RunConfig(model="mlp-digits", dataset="digits")))
     files.write(Overlay("trial", nx.path_graph(3)), path / "overlay.json")
@@ -30,7 +29,7 @@ def run_of(path: Path, saved: str) -> Run:
     return Run.open(path)
 
 
-def scored(node: str, iterations: int, fid: float | None) -> tuple[str, Body]:
+def scored(node, iterations, fid):
     return node, Scores(round=iterations, iterations=iterations, fid=fid, ms=fid, samples=500)
 
 
@@ -63,7 +62,7 @@ def test_one_alone_needs_no_scores(tmp_path):
 
 
 def test_everybody_s_images_decide_where_all_know_them(tmp_path, write):
-    def both(own: float, of_all: float) -> Body:
+    def both(own, of_all):
         return Scores(
             round=1,
             iterations=1,
@@ -80,7 +79,7 @@ def test_everybody_s_images_decide_where_all_know_them(tmp_path, write):
     assert str(best).startswith("node 1, the best of 2 (FID 50, FID (all) 20 on")
 
 
-def keep(run: Run, node: str, iterations: int) -> None:
+def keep(run, node, iterations):
     vectors = {"G": initial(run.config)}
     networks = Checkpoint(vectors=vectors, run="trial", node=node, iterations=iterations)
     save(run.file(node), networks, run.model)
@@ -97,7 +96,7 @@ def test_a_collapsed_generator_is_taken_only_as_a_last_resort(
     tmp_path, write, collapsed, best, warnings
 ):
     write(tmp_path / "events.jsonl", [scored("0", 1, 10.0), scored("1", 1, 90.0)])
-    said: list[str] = []
+    said = []
     run = replace(run_of(tmp_path, "01"), say=said.append)
     run.directory.write_summary({"unusable": dict.fromkeys(collapsed, "collapsed")})
     assert taken(run, None).node == best

@@ -11,7 +11,7 @@ import torch
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.config.training import TrainConfig
-from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
+from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.node.saving import save_samples
 from p2pgan.plan.prepare import prepare
@@ -29,7 +29,7 @@ def copy(finished, tmp_path):
     return Path(shutil.copytree(finished, tmp_path / "copy"))
 
 
-def complaint(kind: type[P2PGanError], run: Run, node: str = "0") -> str:
+def complaint(kind, run, node="0"):
     with pytest.raises(kind) as caught:
         run.images(node, 2, 0)
     assert "\n" not in str(caught.value)

@@ -3,19 +3,17 @@
 import itertools
 import queue
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.sim.lockstep.run import simulate
-from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel.ranks import Ranks
 from p2pgan.sim.virtual.worker import VirtualWorker
@@ -38,16 +36,11 @@ def one_thread():
 
 
 @pytest.fixture
-def simulated(tmp_path: Path) -> Simulate:
+def simulated(tmp_path):
     """Runs three nodes for 40 iterations in 4 rounds, unless told otherwise."""
 
-    def run(
-        name: str = "run",
-        on_round: Callable[[Simulation], None] = lambda simulation: None,
-        ranks: Ranks | None = None,
-        **settings: Any,
-    ) -> Finished:
-        defaults: dict[str, Any] = {
+    def run(name="run", on_round=lambda simulation: None, ranks=None, **settings):
+        defaults = {
             "nodes": 3,
             "iterations": 40,
             "exchange_every": 10,
@@ -61,11 +54,11 @@ def simulated(tmp_path: Path) -> Simulate:
 
 
 @pytest.fixture
-def split(simulated: Simulate) -> Simulate:
+def split(simulated):
     """Runs MD-GAN of three workers, for 9 iterations in rounds of 3, unless told otherwise."""
 
-    def run(name: str = "run", **settings: Any) -> Finished:
-        defaults: dict[str, Any] = {
+    def run(name="run", **settings):
+        defaults = {
             "algorithm": "md-gan",
             "iterations": 9,
             "exchange_every": 3,
@@ -79,20 +72,18 @@ def split(simulated: Simulate) -> Simulate:
 class Room:
     """Where ranks meet that are threads; counts the values that travel."""
 
-    def __init__(self, count: int) -> None:
+    def __init__(self, count):
         self.count = count
         self.barrier = threading.Barrier(count, timeout=PATIENCE_S)
-        self.values: list[Tensor] = [torch.empty(0)] * count
+        self.values = [torch.empty(0)] * count
         ways = itertools.permutations(range(count), 2)
-        self.boxes: dict[tuple[int, int], queue.Queue[Tensor]] = {
-            way: queue.Queue() for way in ways
-        }
-        self.sent: dict[tuple[int, int], int] = {}
+        self.boxes = {way: queue.Queue() for way in ways}
+        self.sent = {}
 
-    def run(self, action: Callable[[Ranks], T]) -> list[T | BaseException]:
+    def run(self, action):
         """What an action returns or raises at every rank."""
 
-        def run_one(rank: int) -> T | BaseException:
+        def run_one(rank):
             try:
                 return action(Ranks(Seat(self, rank)))
             except BaseException as error:  # for the test to look at
@@ -107,10 +98,10 @@ class Room:
 class Seat:
     """A link over a room."""
 
-    def __init__(self, room: Room, rank: int) -> None:
+    def __init__(self, room, rank):
         self.rank, self.count, self._room = rank, room.count, room
 
-    def add(self, values: Tensor) -> Tensor:
+    def add(self, values):
         assert values.dtype == torch.float64
         assert values.device.type == "cpu"
         self._room.values[self.rank] = values.clone()
@@ -120,7 +111,7 @@ class Seat:
         self._room.barrier.wait()
         return total
 
-    def swap(self, outgoing: Mapping[int, Tensor], incoming: Mapping[int, int]) -> list[Tensor]:
+    def swap(self, outgoing, incoming):
         assert self.rank not in {*outgoing, *incoming}
         for rank, vectors in outgoing.items():
             assert vectors.dtype == torch.float32
@@ -134,7 +125,7 @@ class Seat:
 
 
 @pytest.fixture(scope="session")
-def room() -> Callable[[int], Room]:
+def room():
     """A room for so many ranks."""
     return Room
 

@@ -1,7 +1,6 @@
 """Members that only pretend to train, in lockstep."""
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 import torch
@@ -13,16 +12,15 @@ from p2pgan.gan.models import model
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.schema import FaultInjected, RoundFinished
-from p2pgan.sim.output import Finished
 
 pytestmark = pytest.mark.slow
 
 
-SETTINGS: dict[str, Any] = {"nodes": 2, "iterations": 3, "exchange_every": 3, "device": "cpu"}
+SETTINGS = {"nodes": 2, "iterations": 3, "exchange_every": 3, "device": "cpu"}
 RIDER = AttackConfig(kind="free-rider", members=("1",))
 
 
-def generator(finished: Finished) -> torch.Tensor:
+def generator(finished):
     return load(finished.directory.checkpoint("0"), model("mlp-digits")).vectors["G"]
 
 

@@ -8,7 +8,6 @@ from p2pgan.record import writer as behind
 from p2pgan.record.reader import read
 from p2pgan.record.schema import RecordsDropped, RoundFinished, VectorSent
 from p2pgan.record.writer import LogFile
-from p2pgan.sim.lockstep.simulation import Simulation
 
 pytestmark = pytest.mark.slow
 
@@ -18,11 +17,11 @@ def test_training_goes_on_while_the_disk_hangs(simulated, monkeypatch):
     works = threading.Event()
     append = LogFile.append
 
-    def hang(file: LogFile, lines: bytes) -> None:
+    def hang(file, lines):
         works.wait()
         append(file, lines)
 
-    def on_round(simulation: Simulation) -> None:
+    def on_round(simulation):
         if simulation.round == simulation.plan.rounds:
             works.set()
 

@@ -1,7 +1,5 @@
 """Generated images in a run: who learns from them and when, and what they cost."""
 
-from typing import Any
-
 import pytest
 import torch
 
@@ -19,7 +17,6 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.record.reader import read
 from p2pgan.record.schema import VectorMixed, VectorSent
 from p2pgan.record.traffic import measure
-from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel.workers import WorkerPool
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
@@ -28,14 +25,14 @@ pytestmark = pytest.mark.slow
 
 
 PAIR = model("mlp-digits")
-SAMPLES: dict[str, Any] = {
+SAMPLES = {
     "algorithm": "gossip-samples",
     "exchange": ExchangeConfig(fixed_points=False),
     "replay": ReplayConfig(images=10, alone=0.5),
 }
 
 
-def generator(finished: Finished) -> torch.Tensor:
+def generator(finished):
     return load(finished.directory.checkpoint("0"), PAIR).vectors["G"]
 
 
@@ -66,7 +63,7 @@ def test_until_then_nodes_train_as_if_alone_and_then_not(simulated):
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "gossip-swap", "fl-gan"])
 @pytest.mark.thinned
 def test_replay_begins_after_the_first_exchange(simulated, algorithm):
-    def ends(iterations: int, share: float) -> torch.Tensor:
+    def ends(iterations, share):
         settings = {"algorithm": algorithm, "iterations": iterations, "exchange_every": 5}
         replay = ReplayConfig(share=share)
         return generator(simulated(f"{iterations} {share}", replay=replay, **settings))

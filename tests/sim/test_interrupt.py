@@ -73,7 +73,7 @@ def test_a_process_that_ignores_interrupts_goes_on_ignoring_them(interrupt):
 def test_another_thread_may_enter_it(interrupt):
     entered = []
 
-    def enter() -> None:
+    def enter():
         with interrupt:
             entered.append(signal.getsignal(signal.SIGINT))
 
@@ -110,7 +110,7 @@ def test_a_process_that_has_lost_another_is_not_ended_before_it_says_so():
 @pytest.mark.usefixtures("sigterm")
 @pytest.mark.parametrize("error", [None, KeyboardInterrupt()])
 def test_after_anything_else_sigterm_is_as_before(error):
-    def work() -> None:
+    def work():
         with terminable(0):
             if error:
                 raise error
@@ -127,7 +127,7 @@ def test_after_anything_else_sigterm_is_as_before(error):
 def test_in_another_thread_sigterm_stays_as_it_is():
     before, entered = signal.getsignal(signal.SIGTERM), []
 
-    def enter() -> None:
+    def enter():
         with terminable(0):
             entered.append(signal.getsignal(signal.SIGTERM))
 

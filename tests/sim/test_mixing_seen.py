@@ -1,7 +1,6 @@
 """What the log says about mixing (`inspect.vectors.mixing`) is what the simulator has mixed."""
 
 from functools import reduce
-from typing import Any
 
 import numpy as np
 import pytest
@@ -22,7 +21,7 @@ pytestmark = pytest.mark.slow
 NODES = 6
 ROUNDS = 7
 
-COMMON: dict[str, Any] = {
+COMMON = {
     "nodes": NODES,
     "iterations": ROUNDS,
     "exchange_every": 1,
@@ -30,18 +29,17 @@ COMMON: dict[str, Any] = {
 }
 
 
-def dense(rows: Rows) -> np.ndarray:
-    matrix: np.ndarray = rows.w_MN.toarray()[rows.row_of_N]
-    return matrix
+def dense(rows):
+    return rows.w_MN.toarray()[rows.row_of_N]
 
 
 @pytest.fixture
 def used(monkeypatch):
     """Matrices that the simulator mixes with: in every round that of G, and then that of D."""
-    found: list[np.ndarray] = []
+    found = []
     mix = RankNodes.mix
 
-    def spy(self: RankNodes, rows: Rows, matrix: Any) -> None:
+    def spy(self, rows, matrix):
         found.append(dense(rows))
         mix(self, rows, matrix)
 
@@ -78,10 +76,10 @@ def test_the_matrix_of_the_log_is_the_one_that_was_used(simulated, used, algorit
 
 def test_weights_that_depend_on_the_networks_are_those_of_the_log(simulated, monkeypatch):
     """Each network has its own where they are exchanged apart."""
-    found: list[np.ndarray] = []
+    found = []
     mix = NodewiseExchange.mix
 
-    def spy(self: NodewiseExchange, nets: Any, rows: Rows, *rest: Any) -> Rows:
+    def spy(self, nets, rows, *rest):
         found.append(dense(mix(self, nets, rows, *rest)))
         return Rows(csr_array(found[-1]), np.arange(NODES))
 

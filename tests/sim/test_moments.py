@@ -5,14 +5,11 @@ exchange averages weights, and moments if they travel, or clears the optimiser's
 """
 
 import sys
-from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
-from typing import Any
 
 import pytest
 import torch
-from torch import Tensor
 from torch.nn.functional import softplus
 
 from p2pgan.config.exchange import ExchangeConfig, SwapConfig
@@ -21,11 +18,10 @@ from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.mixing.peer_selection import Tours
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.parallel import workers
-from p2pgan.types import NETS, Net
+from p2pgan.types import NETS
 
 pytestmark = pytest.mark.slow
 
@@ -33,7 +29,7 @@ pytestmark = pytest.mark.slow
 PAIR = model("mlp-digits")
 NODES, ROUNDS, EVERY = 4, 3, 4
 
-SETTINGS: dict[str, Any] = {"nodes": NODES, "iterations": ROUNDS * EVERY, "exchange_every": EVERY}
+SETTINGS = {"nodes": NODES, "iterations": ROUNDS * EVERY, "exchange_every": EVERY}
 
 TOLERANCE = 1e-6
 """Root mean square over a network, float32 against float64. Steps are 1e-3."""
@@ -43,7 +39,7 @@ ROUNDED = 10
 alone, also of a gradient that is all rounding."""
 
 
-def settings_of(algorithm: str, moments: Any) -> dict[str, Any]:
+def settings_of(algorithm, moments):
     return SETTINGS | {
         "algorithm": algorithm,
         "exchange": ExchangeConfig(moments=moments),
@@ -51,7 +47,7 @@ def settings_of(algorithm: str, moments: Any) -> dict[str, Any]:
     }
 
 
-def distance(one_P: Tensor, other_P: Tensor) -> float:
+def distance(one_P, other_P):
     square_P = (one_P - other_P).square()
     return float(square_P.sort().values[:-ROUNDED].mean().sqrt())
 
@@ -59,11 +55,11 @@ def distance(one_P: Tensor, other_P: Tensor) -> float:
 class ByHand:
     """A node's networks and optimisers."""
 
-    def __init__(self, experiment: LoadedPlan) -> None:
+    def __init__(self, experiment):
         start = experiment.initial_rows(1)
         train = experiment.config.train
-        self.leaves: dict[Net, list[Tensor]] = {}
-        self.adam: dict[Net, torch.optim.Adam] = {}
+        self.leaves = {}
+        self.adam = {}
         for net in NETS:
             network = PAIR.networks[net]
             views = network.views(start[net][:, : network.size].double())
@@ -72,19 +68,19 @@ class ByHand:
                 self.leaves[net], PAIR.learning_rate, (train.beta1, train.beta2)
             )
 
-    def judged(self, x_BCHW: Tensor) -> Tensor:
+    def judged(self, x_BCHW):
         return PAIR.discriminator.apply(self.leaves["D"], x_BCHW[None], training=True)[0, :, 0]
 
-    def generated(self, z_BZ: Tensor) -> Tensor:
+    def generated(self, z_BZ):
         return PAIR.generator.apply(self.leaves["G"], z_BZ[None], training=True)[0]
 
-    def step(self, net: Net, loss: Tensor) -> None:
+    def step(self, net, loss):
         gradients = torch.autograd.grad(loss, self.leaves[net])
         for leaf, gradient in zip(self.leaves[net], gradients, strict=True):
             leaf.grad = gradient
         self.adam[net].step()
 
-    def state(self, net: Net, *, moments: bool) -> list[Tensor]:
+    def state(self, net, *, moments):
         """What is averaged."""
         kept = [self.adam[net].state[leaf] for leaf in self.leaves[net]]
         names = ("exp_avg", "exp_avg_sq") if moments else ()
@@ -93,12 +89,12 @@ class ByHand:
             *(one[name] for name in names for one in kept),
         ]
 
-    def vector(self, net: Net) -> Tensor:
+    def vector(self, net):
         return torch.cat([leaf.detach().flatten() for leaf in self.leaves[net]])
 
 
 @cache
-def by_hand(algorithm: str, moments: Any) -> list[ByHand]:
+def by_hand(algorithm, moments):
     """The whole run, node by node."""
     config = RunConfig(**settings_of(algorithm, moments), device="cpu")
     experiment = prepare(config, Path())
@@ -129,7 +125,7 @@ def by_hand(algorithm: str, moments: Any) -> list[ByHand]:
     return nodes
 
 
-def exchange(nodes: list[ByHand], net: Net, arrivals: Any, moments: str) -> None:
+def exchange(nodes, net, arrivals, moments):
     states = [node.state(net, moments=moments == "travel") for node in nodes]
     before = [[tensor.clone() for tensor in state] for state in states]
     for index, sources in enumerate(arrivals):
@@ -141,7 +137,7 @@ def exchange(nodes: list[ByHand], net: Net, arrivals: Any, moments: str) -> None
             node.adam[net].state.clear()
 
 
-def swap(nodes: list[ByHand], net: Net, sources: Sequence[int], moments: str) -> None:
+def swap(nodes, net, sources, moments):
     states = [node.state(net, moments=moments == "travel") for node in nodes]
     before = [[tensor.clone() for tensor in state] for state in states]
     for state, source in zip(states, sources, strict=True):
@@ -215,7 +211,7 @@ def test_ranks_exchange_moments_too(room, simulated):
 
 def test_ranks_collect_running_means_too(simulated, room):
     """One process or two, what is saved and scored is the same up to rounding."""
-    settings: dict[str, Any] = {
+    settings = {
         "algorithm": "fl-gan",
         "train": TrainConfig(ema=0.9),
         "exchange": ExchangeConfig(moments="travel"),

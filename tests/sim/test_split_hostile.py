@@ -1,7 +1,6 @@
 """MD-GAN with hostile workers: what they say and send on is the same in lockstep and as daemons."""
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 import torch
@@ -24,7 +23,7 @@ pytestmark = pytest.mark.slow
 
 
 NODES, ROUNDS, EVERY = 5, 3, 2
-SETTINGS: dict[str, Any] = {
+SETTINGS = {
     "algorithm": "md-gan",
     "nodes": NODES,
     "iterations": ROUNDS * EVERY,
@@ -33,11 +32,11 @@ SETTINGS: dict[str, Any] = {
 }
 
 
-def came(data: bytes, slot: int, number: int = 0) -> Arrival:
+def came(data, slot, number=0):
     return Arrival(peer="x", exchange="x.1", nets=(), round=1, data=data, slot=slot, number=number)
 
 
-def by_daemons(path: Path, **settings: Any) -> torch.Tensor:
+def by_daemons(path, **settings):
     """The generator at the end, by the work of all daemons without what lies between them."""
     parties = Parties(prepare(RunConfig(**SETTINGS | settings), Path()))
     workers, draws = parties.plan.nodes, parties.draws()

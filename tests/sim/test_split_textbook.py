@@ -1,14 +1,12 @@
 """MD-GAN in lockstep against the thesis's algorithms, written out with torch's own modules."""
 
 import itertools
-from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
 import torch
-from torch import Tensor, nn
+from torch import nn
 from torch.nn.functional import binary_cross_entropy_with_logits, logsigmoid
 
 from p2pgan.config.exchange import SplitConfig as Split
@@ -20,12 +18,10 @@ from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.record import schema
 from p2pgan.seeds import stream
-from p2pgan.sim.output import Finished
 from tests.sim.finished import assert_near, bodies, saved, saved_workers
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
 
 COORDINATOR = "coordinator"
 
@@ -34,20 +30,20 @@ THETA = PAIR.discriminator.size
 B = PAIR.batch_size
 
 
-def plain(*widths: int, last: list[nn.Module]) -> nn.Sequential:
+def plain(*widths, last):
     """A multilayer perceptron of torch's own modules, in float64."""
-    modules: list[nn.Module] = [nn.Flatten()]
+    modules = [nn.Flatten()]
     for inputs, outputs in itertools.pairwise(widths):
         modules += [nn.Linear(inputs, outputs), nn.LeakyReLU(0.2)]
     return nn.Sequential(*modules[:-1], *last).double()
 
 
-def by_rows(parameter: Tensor) -> Tensor:
+def by_rows(parameter):
     """Torch's weights are `(outputs, inputs)`, ours the other way round."""
     return parameter.T if parameter.dim() == 2 else parameter
 
 
-def fill(module: nn.Module, vector_P: Tensor) -> None:
+def fill(module, vector_P):
     parameters = list(module.parameters())
     pieces = torch.split(vector_P, [parameter.numel() for parameter in parameters])
     with torch.no_grad():
@@ -55,7 +51,7 @@ def fill(module: nn.Module, vector_P: Tensor) -> None:
             by_rows(parameter).copy_(piece.view(by_rows(parameter).shape))
 
 
-def flatten(module: nn.Module) -> Tensor:
+def flatten(module):
     return torch.cat([by_rows(p.detach()).flatten() for p in module.parameters()])
 
 
@@ -65,8 +61,8 @@ class Textbook:
     Of p2pgan it takes initial vectors, batches, latents and the draws of places and moves.
     """
 
-    def __init__(self, **settings: Any) -> None:
-        defaults: dict[str, Any] = {"algorithm": "md-gan", "nodes": 3, "device": "cpu"}
+    def __init__(self, **settings):
+        defaults = {"algorithm": "md-gan", "nodes": 3, "device": "cpu"}
         config = RunConfig(**defaults | settings)
         self.parties = Parties(prepare(config, Path("no-data-needed")))
         self.config = self.parties.config
@@ -83,10 +79,10 @@ class Textbook:
             fill(d, self.parties.discriminator_row(slot)[0, :THETA].double())
         self.adam_g = self._adam(self.g)
         self.adam_ds = [self._adam(d) for d in self.ds]
-        self.losses: list[list[tuple[float, float]]] = []
+        self.losses = []
         """For every iteration and discriminator, its loss and the generator's."""
 
-    def train(self) -> None:
+    def train(self):
         for done in range(1, self.config.iterations + 1):
             self._iterate()
             is_round_over = done % self.parties.plan.exchange_every == 0
@@ -95,7 +91,7 @@ class Textbook:
                 if self.config.md.moments == "reset":
                     self.adam_ds = [self._adam(d) for d in self.ds]
 
-    def _iterate(self) -> None:
+    def _iterate(self):
         z_KBZ = torch.from_numpy(self.latents.standard_normal((self.k, B, 32), np.float32))
         batches = [self.g(z_BZ.double()) for z_BZ in z_KBZ]
         objective = torch.zeros((), dtype=torch.float64)
@@ -114,7 +110,7 @@ class Textbook:
         self.adam_g.step()
         self.losses.append(losses)
 
-    def _learn(self, slot: int, learnt: Tensor) -> float:
+    def _learn(self, slot, learnt):
         """L steps on the same two batches; the mean loss."""
         real = next(self.real[self.places[slot]])
         losses = []
@@ -128,19 +124,19 @@ class Textbook:
             losses.append(float(loss.detach()))
         return sum(losses) / len(losses)
 
-    def _images(self, worker: str) -> Iterator[Tensor]:
+    def _images(self, worker):
         batches = self.parties.real([worker])
         while True:
             yield next(batches(range(1), 1)).images[0].double()
 
-    def _adam(self, module: nn.Module) -> torch.optim.Adam:
+    def _adam(self, module):
         betas = (self.config.train.beta1, self.config.train.beta2)
         return torch.optim.Adam(module.parameters(), PAIR.learning_rate, betas, foreach=False)
 
 
-def check_textbook(split: Simulate, **settings: Any) -> Textbook:
+def check_textbook(split, **settings):
     """Networks, places and losses of a run are those of the textbook."""
-    defaults: dict[str, Any] = {"iterations": 9, "exchange_every": 3}
+    defaults = {"iterations": 9, "exchange_every": 3}
     textbook = Textbook(**defaults | settings)
     start = flatten(textbook.g)
     textbook.train()

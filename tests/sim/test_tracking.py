@@ -3,11 +3,9 @@
 import sys
 from functools import cache
 from pathlib import Path
-from typing import Any
 
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.config.exchange import ExchangeConfig, FederatedConfig
 from p2pgan.config.run import RunConfig
@@ -16,7 +14,6 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.plan.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
 from p2pgan.types import NETS
 
@@ -25,7 +22,7 @@ pytestmark = pytest.mark.slow
 
 PAIR = model("mlp-digits")
 NODES, ROUNDS, EVERY = 4, 3, 4
-SETTINGS: dict[str, Any] = {
+SETTINGS = {
     "nodes": NODES,
     "partition": "by-class",
     "iterations": ROUNDS * EVERY - 1,
@@ -38,7 +35,7 @@ TOLERANCE = 2e-5
 
 
 @cache
-def by_hand(algorithm: str, proximal: float) -> dict[str, Tensor]:
+def by_hand(algorithm, proximal):
     """The networks of all nodes at the end, corrected or pulled back between single iterations."""
     config = RunConfig(**SETTINGS, algorithm=algorithm, device="cpu")
     experiment = prepare(config, Path())
@@ -68,7 +65,7 @@ def by_hand(algorithm: str, proximal: float) -> dict[str, Tensor]:
     return {str(net): cohort.vectors[net] for net in NETS}
 
 
-def saved(finished: Finished, node: int) -> dict[str, Tensor]:
+def saved(finished, node):
     vectors = load(finished.directory.checkpoint(str(node)), PAIR).vectors
     return {str(net): vectors[net] for net in NETS}
 

@@ -17,13 +17,13 @@ from p2pgan.views.vectors.mixing import mixing_of
 RELEASED = Path(__file__).parents[1] / "released"
 
 
-def stored(archive: str, run: str, folder: Path) -> RunDirectory:
+def stored(archive, run, folder):
     with tarfile.open(RELEASED / f"{archive}.tar.xz") as packed:
         packed.extractall(folder, filter="data")
     return RunDirectory(folder / run)
 
 
-def edit(log: Path, change) -> None:
+def edit(log, change):
     """Changes each line of a log, as if it had been written so."""
     written = log.stat()
     rows = [change(json.loads(line)) for line in log.read_text().splitlines()]

@@ -2,7 +2,6 @@
 
 import math
 from datetime import UTC, datetime, time, timedelta
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -22,7 +21,7 @@ from p2pgan.text.wording import (
 )
 
 
-def test_numbers_in_names_are_numbers() -> None:
+def test_numbers_in_names_are_numbers():
     names = ["n10", "n2", "n1", "server", "", "n1a", "7", "n2-3", "n2-11", "n²"]
     assert sorted(names, key=natural) == [
         "", "7", "n1", "n1a", "n2", "n2-3", "n2-11", "n10", "n²", "server",
@@ -30,7 +29,7 @@ def test_numbers_in_names_are_numbers() -> None:
 
 
 @given(names=st.lists(st.text()))
-def test_any_names_can_be_sorted(names: list[str]) -> None:
+def test_any_names_can_be_sorted(names):
     assert sorted(sorted(names, key=natural)) == sorted(names)
 
 
@@ -38,7 +37,7 @@ def test_any_names_can_be_sorted(names: list[str]) -> None:
     ("size", "text"),
     [(0, "0 B"), (999, "999 B"), (1500, "1.5 kB"), (10**6, "1.0 MB"), (4 * 10**12, "4000.0 GB")],
 )
-def test_sizes(size: int, text: str) -> None:
+def test_sizes(size, text):
     assert bytes_text(size) == text
 
 
@@ -46,22 +45,22 @@ def test_sizes(size: int, text: str) -> None:
     ("value", "text"),
     [(None, "-"), (math.nan, "-"), (math.inf, "-"), (-math.inf, "-"), (3, "3"), (1 / 3, "0.3333")],
 )
-def test_numbers(value: float | None, text: str) -> None:
+def test_numbers(value, text):
     assert number_text(value) == text
 
 
 @given(text=st.text(st.characters()))
-def test_nothing_reaches_the_terminal_that_it_would_obey(text: str) -> None:
+def test_nothing_reaches_the_terminal_that_it_would_obey(text):
     assert printable(text).isprintable()
     assert printable(printable(text)) == printable(text)
 
 
-def test_what_can_be_printed_is_left_alone() -> None:
+def test_what_can_be_printed_is_left_alone():
     assert printable("Knöten 2 → 3") == "Knöten 2 → 3"
     assert printable("\x1b[31mred\n") == "\\x1b[31mred\\n"
 
 
-def test_counts_agree_with_their_nouns() -> None:
+def test_counts_agree_with_their_nouns():
     assert [count_text(n, "node") for n in (0, 1, 2)] == ["0 nodes", "1 node", "2 nodes"]
 
 
@@ -78,11 +77,11 @@ def test_counts_agree_with_their_nouns() -> None:
         (None, "–"),
     ],
 )
-def test_figures_have_three_digits(value: float | None, text: str) -> None:
+def test_figures_have_three_digits(value, text):
     assert figure_text(value) == text
 
 
-def test_a_deviation_has_the_digits_of_its_mean() -> None:
+def test_a_deviation_has_the_digits_of_its_mean():
     assert [like(0.2075, told) for told in ("306", "5.91", "0.421")] == ["0", "0.21", "0.207"]
 
 
@@ -90,21 +89,21 @@ def test_a_deviation_has_the_digits_of_its_mean() -> None:
     ("duration_s", "text"),
     [(8.24, "8.2 s"), (200, "3 min 20 s"), (7500, "2 h 5 min"), (180_000, "2 d 2 h")],
 )
-def test_durations_have_two_units(duration_s: float, text: str) -> None:
+def test_durations_have_two_units(duration_s, text):
     assert duration_text(duration_s) == text
 
 
 BEGIN = datetime(2031, 1, 1, 23, 59, 58, 500_000, tzinfo=UTC)
 
 
-def record(after_s: float, body: Any) -> Record:
+def record(after_s, body):
     return Record(
         schema="1.0", kind="", run="", node="", seq=0, wall=BEGIN + timedelta(seconds=after_s),
         time_s=100 * after_s, clock=0, body=body,
     )  # fmt: skip
 
 
-def test_the_time_of_day() -> None:
+def test_the_time_of_day():
     clock, late = RecordClock(), record(2.0, PeerJoined(peer="a"))
     clock.see(record(0.0, RunStarted(config={}, versions={})))
     clock.see(late)
@@ -112,7 +111,7 @@ def test_the_time_of_day() -> None:
     assert clock.on_first_day(time(1)) == datetime(2031, 1, 1, 1, tzinfo=UTC)
 
 
-def test_virtual_seconds() -> None:
+def test_virtual_seconds():
     clock, late = RecordClock(), record(2.0, PeerJoined(peer="a"))
     clock.see(record(0.0, RunStarted(config={}, versions={}, time="virtual")))
     clock.see(late)

@@ -8,9 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
@@ -20,7 +18,6 @@ from p2pgan.api.sources import Sources
 from p2pgan.config.daemon import http_place
 from p2pgan.daemon.network.keys import Keyring, create
 from p2pgan.overlay import files as overlay_files
-from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Problem, RunOutcome, encode
 from tests.docs.parsing import parse
@@ -34,21 +31,21 @@ PEERS, HEALTH = 5550, 9464
 STARTS = "start-node.sh"
 
 
-def compose() -> dict[str, Any]:
+def compose():
     return dict(yaml.safe_load((DEPLOY / "compose.yaml").read_text()))
 
 
-def cluster() -> dict[str, Any]:
+def cluster():
     documents = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
     return {document["kind"]: document for document in documents}
 
 
-def container() -> dict[str, Any]:
+def container():
     (found,) = cluster()["StatefulSet"]["spec"]["template"]["spec"]["containers"]
     return dict(found)
 
 
-def unit() -> configparser.ConfigParser:
+def unit():
     """The unit with the last of each repeated key."""
     parser = configparser.ConfigParser(strict=False, interpolation=None)
     parser.optionxform = str  # type: ignore[assignment, method-assign]
@@ -56,14 +53,14 @@ def unit() -> configparser.ConfigParser:
     return parser
 
 
-def after_start(command: str) -> list[str]:
+def after_start(command):
     """What a shell would hand to `start-node.sh`; values that are not known here stand for 0."""
     words = shlex.split(re.sub(r"%i|\"?\$\{HOSTNAME##\*-\}\"?|\$node", "0", command))
     place = next(i for i, word in enumerate(words) if word.endswith(STARTS))
     return words[place + 1 :]
 
 
-def starts() -> Iterator[tuple[str, list[str]]]:
+def starts():
     """Every call of `start-node.sh`, with the file that it stands in."""
     yield "p2pgan@.service", after_start(unit()["Service"]["ExecStart"])
     yield "kubernetes.yaml", after_start(container()["args"][0])
@@ -78,7 +75,7 @@ def starts() -> Iterator[tuple[str, list[str]]]:
 def shims(tmp_path):
     """An environment in which `p2pgan` is this script."""
 
-    def make(script: str) -> dict[str, str]:
+    def make(script):
         folder = tmp_path / "bin"
         folder.mkdir()
         path = folder / "p2pgan"
@@ -249,11 +246,11 @@ def test_the_unit_s_variables_are_settings():
 # -- containers ------------------------------------------------------------------------------------
 
 
-def option(words: list[str], name: str) -> str:
+def option(words, name):
     return words[words.index(name) + 1]
 
 
-def check_overlay(overlay: Overlay, names: dict[str, str]) -> None:
+def check_overlay(overlay, names):
     """Every node is where its container is."""
     assert set(overlay.nodes) == set(names)
     for node, host in names.items():
@@ -261,7 +258,7 @@ def check_overlay(overlay: Overlay, names: dict[str, str]) -> None:
         assert (address.hostname, address.port) == (host, PEERS)
 
 
-def check_ports(words: list[str]) -> None:
+def check_ports(words):
     assert urlsplit(option(words, "--address")).port == PEERS
     assert http_place(option(words, "--http")) == ("0.0.0.0", HEALTH)
 

@@ -9,7 +9,7 @@ from tools.trials import TrialResult
 RESULT = TrialResult(trace="0", events=7, virtual_s=1.0)
 
 
-def check_fails(seed: int, nodes: int, *, watched: bool, statistics: bool) -> TrialResult:
+def check_fails(seed, nodes, *, watched, statistics):
     error = CheckFailed(expected="this", got="that", at="node `3`", hint="again")
     error.story = "its story"
     raise error
@@ -30,7 +30,7 @@ def test_a_check_that_fails_tells_its_story(monkeypatch):
 
 @pytest.mark.parametrize("error", [KeyError("a"), AssertionError("time went back"), OSError(28)])
 def test_any_other_error_names_its_seed_and_ends_nothing(monkeypatch, error):
-    def fails(seed: int, nodes: int, *, watched: bool, statistics: bool) -> TrialResult:
+    def fails(seed, nodes, *, watched, statistics):
         raise error
 
     monkeypatch.setattr(dst, "trial", fails)

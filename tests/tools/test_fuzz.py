@@ -31,7 +31,7 @@ def test_inputs_follow_from_the_seed_and_differ(form):
     value = {"a": [1, 2.5, "x"], "b": {"c": None}}
     samples = [(form or JSON).write(value), (form or JSON).write([value])]
 
-    def first(seed: int) -> list[bytes]:
+    def first(seed):
         return list(islice(Mutator(samples, form).inputs(random.Random(seed)), 200))
 
     assert first(1) == first(1)
@@ -39,12 +39,12 @@ def test_inputs_follow_from_the_seed_and_differ(form):
     assert len({*first(1)}) > 100
 
 
-def raises(data: bytes) -> None:
+def raises(data):
     if data != b"good":
         raise KeyError(data)
 
 
-def hangs(data: bytes) -> None:
+def hangs(data):
     while data != b"good":
         pass
 

@@ -19,9 +19,9 @@ def address(monkeypatch):
     monkeypatch.setattr(sockets, "HANDSHAKE_MS", 200)
     transport = Transport("tcp://127.0.0.1:*", {})
     over = threading.Event()
-    failed: list[BaseException] = []
+    failed = []
 
-    def serve() -> None:
+    def serve():
         try:
             while not over.is_set():
                 transport.poll(0.01)

@@ -33,12 +33,11 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
-from p2pgan.types import Net
 
 Line = tuple[str, Body]
 Write = Callable[[Path, Iterable[Line]], None]
 
-GD: list[Net] = ["G", "D"]
+GD = ["G", "D"]
 
 
 def _vectors(round):
@@ -62,7 +61,7 @@ def _vectors(round):
 
 
 def _round(round):
-    fid: dict[str, float | None] = {"a": 10.0, "b": 20.0 / round, "c": 30.0 if round == 1 else None}
+    fid = {"a": 10.0, "b": 20.0 / round, "c": 30.0 if round == 1 else None}
     scores = {
         node: Scores(round=round, iterations=20 * round, fid=fid[node], ms=2.0, samples=50)
         for node in "abc"

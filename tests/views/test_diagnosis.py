@@ -2,7 +2,6 @@
 
 import json
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
 import networkx as nx
 import numpy as np
@@ -26,7 +25,6 @@ pytestmark = pytest.mark.slow
 
 START = datetime(2031, 1, 1, tzinfo=UTC)
 PUSHES = {"exchange": {"draw": "auto"}, "final": "none"}
-Row = dict[str, Any]
 
 
 def scene(edges="ab bc cd da", **settings):
@@ -210,7 +208,7 @@ def test_the_shares_are_near_those_of_the_replayed_mixing(tmp_path):
     ],
 )
 def test_only_comparable_scores_are_ranked(tmp_path, config, is_averaged, why):
-    rows: list[Row] = [{"kind": "run_started", "config": config, "versions": {}}]
+    rows = [{"kind": "run_started", "config": config, "versions": {}}]
     for node, fid in (("a", 170), ("b", 375)):
         scores = {"kind": "scores", "node": node, "round": 1, "iterations": 8, "samples": 64}
         rows.append({"kind": "averaged", "node": node, "origin": "a", "nodes": 2})
@@ -223,7 +221,7 @@ def test_only_comparable_scores_are_ranked(tmp_path, config, is_averaged, why):
 
 
 def test_a_sender_that_drops_its_vector_does_not_halt_a_watched_log(tmp_path):
-    rows: list[Row] = [{"kind": "run_started", "config": {}, "versions": {}, "time_s": 0}]
+    rows = [{"kind": "run_started", "config": {}, "versions": {}, "time_s": 0}]
     for number in range(1, 4):
         vector = {"round": number, "nets": ["G"], "exchange": f"a.0.{number}", "bytes": 9}
         for node, peer, kind in (("a", "b", "sent"), ("b", "a", "dropped"), ("a", "b", "dropped")):
@@ -286,7 +284,7 @@ def test_a_slow_node_comes_before_longer_training_only_if_it_costs_training(tmp_
 
 def life(node, train_s=2, rounds=10, from_s=0, reason="finished"):
     """Returns the records of a node that makes one iteration in a round, and never waits."""
-    rows: list[Row] = [{"kind": "node_started", "time_s": from_s}]
+    rows = [{"kind": "node_started", "time_s": from_s}]
     for number in range(1, rounds + 1):
         made = {"round": number, "iterations": number, "train_s": train_s}
         rows.append({"kind": "round_finished", "time_s": from_s + number * train_s, **made})

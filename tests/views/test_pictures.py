@@ -3,10 +3,8 @@
 import math
 import sys
 from pathlib import Path
-from typing import Any
 
 import numpy as np
-import numpy.typing as npt
 import pytest
 from PIL import Image
 
@@ -20,7 +18,7 @@ def pixels(path):
     from matplotlib.image import imread
 
     assert path.read_bytes().startswith(b"\x89PNG\r\n\x1a\n")
-    picture: npt.NDArray[Any] = imread(path)
+    picture = imread(path)
     return picture[..., :3]
 
 

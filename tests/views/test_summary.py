@@ -4,7 +4,6 @@ import math
 import re
 import subprocess
 import sys
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -131,7 +130,7 @@ def test_peers_lost_and_refused(run):
 
 
 def test_who_has_died_is_not_blamed_for_hearing_nothing(tmp_path, write):
-    vector: dict[str, Any] = {"round": 1, "nets": ["D"], "exchange": "1", "bytes": 3}
+    vector = {"round": 1, "nets": ["D"], "exchange": "1", "bytes": 3}
     path = tmp_path / "events.jsonl"
     write(
         path,
@@ -210,7 +209,7 @@ def test_a_log_that_is_missing_among_gathered_ones_is_named(tmp_path, lines, wri
 
 
 def test_a_clean_run_has_no_warnings(tmp_path, write):
-    common: dict[str, Any] = {"round": 1, "nets": ["G"], "bytes": 1}
+    common = {"round": 1, "nets": ["G"], "bytes": 1}
     path = tmp_path / "events.jsonl"
     write(
         path,
@@ -341,7 +340,7 @@ def test_one_number_that_is_none_spoils_the_spread(bad):
 
 def _after_a_last_step(*nodes):
     """Nodes of two rounds, what each has adopted, and in which round it was scored at last."""
-    lines: list[tuple[str, Any]] = []
+    lines = []
     for node, origin, round_ in nodes:
         lines.append((node, Scores(round=2, iterations=40, fid=3.0, ms=2.0, samples=20)))
         if origin is not None:

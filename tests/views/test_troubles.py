@@ -5,7 +5,6 @@ from datetime import UTC, datetime
 import pytest
 
 from p2pgan.record.schema import (
-    Body,
     CheckpointFailed,
     FaultInjected,
     NodeDegraded,
@@ -26,7 +25,7 @@ from p2pgan.record.schema import (
     kind_of,
 )
 from p2pgan.views.summary import RunState
-from p2pgan.views.troubles import Liveness, Status
+from p2pgan.views.troubles import Liveness
 
 UP = NodeStarted(pid=1)
 END = NodeStopped(reason="finished", iterations=20, rounds=1)
@@ -138,10 +137,8 @@ def test_simulated_faults_name_their_nodes_and_times(troubles):
     assert [one.holds(3) for one in found.outages] == [False, True, True]
 
 
-Line = tuple[str, Body]
-
-X_UP: Line = ("x", NodeStarted())
-WRITES: Line = ("x", Traffic(round=1, sent={}, received={}))
+X_UP = ("x", NodeStarted())
+WRITES = ("x", Traffic(round=1, sent={}, received={}))
 
 
 def say(node, body):
@@ -197,7 +194,7 @@ GIVEN_UP = by("a", PeerLost, reason="silent")
 )
 def test_a_node_stands_as_it_and_its_peers_say(lines, status):
     standing = Liveness()
-    shown: Status = "waiting"
+    shown = "waiting"
     for node, body in lines:
         for changed in standing.add(say(node, body)):
             shown = standing.status(changed) if changed == "x" else shown

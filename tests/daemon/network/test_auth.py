@@ -1,11 +1,8 @@
 """Nobody gets in who does not belong: every way in which ZeroMQ could fail open, over sockets."""
 
-from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from functools import partial
-from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 import zmq
@@ -21,20 +18,19 @@ from p2pgan.protocol.frames import encode
 from p2pgan.protocol.links.neighborhood import REFUSED_S
 from p2pgan.protocol.messages import Leave, LeaveAck
 
-Until = Callable[[Callable[[], Any]], Any]
 ANY = "tcp://127.0.0.1:*"
 
 
 class Party:
     """A node's transport, the key files that it reads, and everything that it has told."""
 
-    def __init__(self, folder: Path, node: str, neighbors: dict[str, str]) -> None:
-        self.said: list[str] = []
-        self.events: list[Any] = []
+    def __init__(self, folder, node, neighbors):
+        self.said = []
+        self.events = []
         self.keys = Keyring(folder, node, say=self.said.append)
         self.transport = Transport(ANY, neighbors, say=self.said.append, keys=self.keys)
 
-    def of(self, kind: type) -> list[Any]:
+    def of(self, kind):
         """All events of a kind so far, after a look at the sockets."""
         found = self.transport.poll(0.01)
         self.events += [event for event in found if not isinstance(event, ControlRequest)]
@@ -42,7 +38,7 @@ class Party:
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def folder(tmp_path):
     """Keys of A, B and C."""
     for node in "ABC":
         create(tmp_path / "keys", node)
@@ -50,13 +46,13 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def join(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Party]]:
+def join(folder, monkeypatch):
     """Opens transports; they look at their keys all the time, and call again soon."""
     monkeypatch.setattr(transport, "KEYS_S", 0.0)
     monkeypatch.setattr("p2pgan.daemon.network.dialer.AGAIN_S", 0.05)
     with ExitStack() as stack:
 
-        def open_(node: str, keys: Path = folder, **neighbors: str) -> Party:
+        def open_(node, keys=folder, **neighbors):
             party = Party(keys, node, neighbors)
             stack.callback(party.transport.close, 0)
             return party
@@ -65,34 +61,34 @@ def join(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[...
 
 
 @pytest.fixture
-def called(join: Callable[..., Party]) -> Party:
+def called(join):
     """A, which nobody has called yet."""
     return join("A")
 
 
 @pytest.fixture
-def dealer() -> Iterator["zmq.Socket[bytes]"]:
+def dealer():
     """A stranger's, with a socket of its own that is set as each test wants it."""
     with zmq.Context() as context, context.socket(zmq.DEALER) as made:
         made.setsockopt(zmq.LINGER, 0)
         yield made
 
 
-def encrypt(dealer: "zmq.Socket[bytes]", called: Party, pair: tuple[bytes, bytes]) -> None:
+def encrypt(dealer, called, pair):
     dealer.curve_publickey, dealer.curve_secretkey = pair
     dealer.curve_serverkey = called.keys.own.public.encode()
 
 
-def is_turned_away(dealer: "zmq.Socket[bytes]", called: Party, until: Until) -> bool:
+def is_turned_away(dealer, called, until):
     """Whether a caller that says something is cut before anybody hears it."""
     monitor = dealer.get_monitor_socket()
     dealer.connect(called.transport.address)
     with suppress(zmq.Again):  # a rejected socket never takes a message again
         for _ in range(20):
             dealer.send_multipart(encode(Leave(clock=666)), zmq.NOBLOCK)
-    known: dict[int, bool] = {zmq.EVENT_HANDSHAKE_SUCCEEDED: False, zmq.EVENT_DISCONNECTED: True}
+    known = {zmq.EVENT_HANDSHAKE_SUCCEEDED: False, zmq.EVENT_DISCONNECTED: True}
 
-    def verdict() -> list[bool]:
+    def verdict():
         called.of(ev.Received)
         event = int(recv_monitor_message(monitor)["event"]) if monitor.poll(0) else 0
         return [known[event]] if event in known else []
@@ -103,11 +99,11 @@ def is_turned_away(dealer: "zmq.Socket[bytes]", called: Party, until: Until) -> 
     return bool(found) and called.of(ev.Received) == called.of(ev.Malformed) == []
 
 
-def turned_away(called: Party) -> int:
+def turned_away(called):
     return called.transport.entrance.turned_away
 
 
-def serves(called: Party, join: Callable[..., Party], until: Until) -> bool:
+def serves(called, join, until):
     """Whether an honest peer gets in, and an answer."""
     b = join("B", A=called.transport.address)
     until(lambda: called.of(ev.LinkUp) or b.of(ev.LinkUp))
@@ -118,15 +114,13 @@ def serves(called: Party, join: Callable[..., Party], until: Until) -> bool:
     return bool(received.caller == "B" and answered.message == LeaveAck(clock=6))
 
 
-def test_who_belongs_gets_in(called: Party, join: Callable[..., Party], until: Until) -> None:
+def test_who_belongs_gets_in(called, join, until):
     assert serves(called, join, until)
     assert called.transport.entrance == Entrance(is_encrypted=True, turned_away=0)
     assert called.said == []
 
 
-def test_an_unknown_key_does_not(
-    called: Party, dealer: Any, join: Callable[..., Party], until: Until
-) -> None:
+def test_an_unknown_key_does_not(called, dealer, join, until):
     encrypt(dealer, called, zmq.curve_keypair())
     assert is_turned_away(dealer, called, until)
     assert turned_away(called) == 1
@@ -158,24 +152,18 @@ def test_strangers_cause_few_checks_of_the_key_files(called, until, monkeypatch)
     assert len(checks) == transport.EARLY_CHECKS
 
 
-def test_who_has_no_key_does_not(
-    called: Party, dealer: Any, join: Callable[..., Party], until: Until
-) -> None:
+def test_who_has_no_key_does_not(called, dealer, join, until):
     assert is_turned_away(dealer, called, until)
     assert serves(called, join, until)
 
 
-def test_a_password_does_not(
-    called: Party, dealer: Any, join: Callable[..., Party], until: Until
-) -> None:
+def test_a_password_does_not(called, dealer, join, until):
     dealer.plain_username, dealer.plain_password = b"B", b"sesame"
     assert is_turned_away(dealer, called, until)
     assert serves(called, join, until)
 
 
-def test_who_takes_us_for_another_does_not(
-    called: Party, dealer: Any, join: Callable[..., Party], until: Until
-) -> None:
+def test_who_takes_us_for_another_does_not(called, dealer, join, until):
     encrypt(dealer, called, zmq.curve_keypair())
     dealer.curve_serverkey = zmq.curve_keypair()[0]
     assert is_turned_away(dealer, called, until)
@@ -194,13 +182,13 @@ def test_nobody_gets_in_while_nobody_answers_who_may(called, dealer, join, until
 
 
 def test_a_fault_costs_its_caller_alone(
-    called: Party, dealer: Any, join: Callable[..., Party], until: Until,
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:  # fmt: skip
+    called, dealer, join, until,
+    monkeypatch
+) :  # fmt: skip
     pair = zmq.curve_keypair()
     judge = called.keys.node_of
 
-    def fail(key: str) -> str | None:
+    def fail(key):
         if key == pair[0].decode():
             raise RuntimeError("a fault")
         return judge(key)
@@ -216,9 +204,7 @@ def test_a_fault_costs_its_caller_alone(
 # -- identity -------------------------------------------------------------------------------------
 
 
-def test_another_s_route_is_not_to_be_had(
-    called: Party, join: Callable[..., Party], dealer: Any, folder: Path, until: Until
-) -> None:
+def test_another_s_route_is_not_to_be_had(called, join, dealer, folder, until):
     """C belongs to the run, and claims the route of B's connection."""
     b = join("B", A=called.transport.address)
     until(lambda: called.of(ev.LinkUp) or b.of(ev.LinkUp))
@@ -238,9 +224,9 @@ def test_another_s_route_is_not_to_be_had(
 
 @pytest.mark.always
 def test_who_belongs_may_not_call_without_end(
-    called: Party, join: Callable[..., Party], dealer: Any, folder: Path, until: Until,
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:  # fmt: skip
+    called, join, dealer, folder, until,
+    monkeypatch
+) :  # fmt: skip
     """C could hit a route that ZeroMQ is about to give to somebody, which ends the process."""
     monkeypatch.setattr(auth, "CALLS_MAX", 0)
     dealer.setsockopt(zmq.HANDSHAKE_IVL, 500)  # a busy server gives no answer
@@ -252,17 +238,15 @@ def test_who_belongs_may_not_call_without_end(
     assert serves(called, join, until)
 
 
-def test_a_key_has_few_connections_at_a_time(
-    called: Party, join: Callable[..., Party], until: Until, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_key_has_few_connections_at_a_time(called, join, until, monkeypatch):
     monkeypatch.setattr(auth, "CONNECTIONS_MAX", 2)
     callers = [join("B", A=called.transport.address) for _ in range(3)]
 
-    def heard_of(caller: Party, kind: type) -> list[Any]:
+    def heard_of(caller, kind):
         called.of(ev.Received)  # it also answers who may come
         return caller.of(kind)
 
-    def has_more(before: int) -> bool:
+    def has_more(before):
         return len(called.of(ev.Received)) > before
 
     for caller in callers:
@@ -278,8 +262,8 @@ def test_a_key_has_few_connections_at_a_time(
 
 
 def test_a_key_that_is_taken_away_ends_the_connections_both_ways(
-    called: Party, join: Callable[..., Party], folder: Path, tmp_path: Path, until: Until
-) -> None:
+    called, join, folder, tmp_path, until
+):
     """B has files of its own, in which A stays."""
     theirs = tmp_path / "theirs"
     (theirs / AUTHORIZED).mkdir(parents=True)
@@ -300,9 +284,7 @@ def test_a_key_that_is_taken_away_ends_the_connections_both_ways(
     until(lambda: len(called.of(ev.Received)) == 2)
 
 
-def test_what_was_sent_before_the_key_went_is_not_heard_after_it(
-    called: Party, join: Callable[..., Party], folder: Path, until: Until
-) -> None:
+def test_what_was_sent_before_the_key_went_is_not_heard_after_it(called, join, folder, until):
     b = join("B", A=called.transport.address)
     until(lambda: called.of(ev.LinkUp) or b.of(ev.LinkUp))
     router = called.transport._router
@@ -313,9 +295,7 @@ def test_what_was_sent_before_the_key_went_is_not_heard_after_it(
     assert called.of(ev.Received) == []
 
 
-def test_a_neighbor_is_called_once_its_key_is_there(
-    called: Party, join: Callable[..., Party], folder: Path, tmp_path: Path, until: Until
-) -> None:
+def test_a_neighbor_is_called_once_its_key_is_there(called, join, folder, tmp_path, until):
     create(tmp_path / "late", "D")
     (tmp_path / "late" / AUTHORIZED / "A.key").write_bytes(
         (folder / AUTHORIZED / "A.key").read_bytes()
@@ -331,8 +311,8 @@ def test_a_neighbor_is_called_once_its_key_is_there(
 
 
 def test_a_key_whose_owner_fills_the_memory_is_let_in_again_after_a_while(
-    called: Party, join: Callable[..., Party], until: Until, monkeypatch: pytest.MonkeyPatch
-) -> None:
+    called, join, until, monkeypatch
+):
     b = join("B", A=called.transport.address)
     until(lambda: called.of(ev.LinkUp) or b.of(ev.LinkUp))
     b.transport.send("A", Leave(clock=5))

@@ -1,9 +1,7 @@
 """A word with a member of a run, with keys and without."""
 
 import threading
-from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
 
 import pytest
 
@@ -29,12 +27,12 @@ def folder(tmp_path):
 
 
 @contextmanager
-def member(keys: Keyring | None) -> Iterator[str]:
+def member(keys):
     """Somebody who answers; where."""
     over = threading.Event()
     transport = Transport("tcp://127.0.0.1:*", {}, keys=keys)
 
-    def answer() -> None:
+    def answer():
         while not over.is_set():
             for event in transport.poll(0.05):
                 if isinstance(event, ev.Received):
@@ -78,7 +76,7 @@ def test_a_node_that_leaves_after_the_handshake_counts_as_silent(monkeypatch):
                 say(Leave(clock=1))
 
 
-def stranger(tmp_path: Path, folder: Path, *known: str, name: str = "new") -> Keyring:
+def stranger(tmp_path, folder, *known, name="new"):
     """Whom the members do not know, and who knows some of them."""
     create(tmp_path / "own", name)
     for node in known:
@@ -96,7 +94,7 @@ def test_a_stranger_is_invited_by_none_of_its_names(tmp_path, folder):
                 ask(address, PATIENCE_S, keys)
 
 
-def refusal(address: str, keys: Keyring | None) -> str:
+def refusal(address, keys):
     """What somebody is told who is not let in."""
     with pytest.raises(TransportError) as caught, conversation(address, PATIENCE_S, keys):
         pass
@@ -132,7 +130,7 @@ def test_how_a_call_is_taken(folder, open_pair):
 
 @pytest.fixture
 def open_pair(folder):
-    def pair(own: str, theirs: str) -> CurveKeys:
+    def pair(own, theirs):
         ring = Keyring(folder, own)
         key = ring.key_of(theirs)
         assert key is not None

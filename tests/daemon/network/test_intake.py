@@ -3,8 +3,6 @@
 import socket
 import sys
 import threading
-from collections.abc import Callable, Iterator
-from typing import Any, Final
 
 import pytest
 import zmq
@@ -27,27 +25,25 @@ from p2pgan.node.wire import HIGH_WATER_MARK, MOST_WINDOW
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import MAX_FRAME_BYTES, MAX_HEADER_BYTES
 
-Until = Callable[[Callable[[], Any]], Any]
-
-GREETING: Final = b"\xff" + bytes(8) + b"\x7f" + b"\x03\x00" + b"NULL".ljust(20, b"\0") + bytes(32)
+GREETING = b"\xff" + bytes(8) + b"\x7f" + b"\x03\x00" + b"NULL".ljust(20, b"\0") + bytes(32)
 """Of ZMTP 3.0, https://rfc.zeromq.org/spec/23."""
 
-READY: Final = b"\x05READY" + b"\x0bSocket-Type" + (6).to_bytes(4) + b"DEALER"
+READY = b"\x05READY" + b"\x0bSocket-Type" + (6).to_bytes(4) + b"DEALER"
 
-PART: Final = b"\x03" + (65_536).to_bytes(8) + bytes(65_536)
+PART = b"\x03" + (65_536).to_bytes(8) + bytes(65_536)
 """A long one, after which another will come."""
 
 
 class Kernel:
     """What has come over each connection; and who was cut."""
 
-    def __init__(self) -> None:
-        self.came: dict[int, int] = {}
-        self.gone: list[int] = []
+    def __init__(self):
+        self.came = {}
+        self.gone = []
 
 
 @pytest.fixture
-def kernel(monkeypatch: pytest.MonkeyPatch) -> Kernel:
+def kernel(monkeypatch):
     made = Kernel()
     monkeypatch.setattr(sockets, "received_bytes", made.came.get)
     monkeypatch.setattr(sockets, "cut", made.gone.append)
@@ -56,7 +52,7 @@ def kernel(monkeypatch: pytest.MonkeyPatch) -> Kernel:
     return made
 
 
-def test_who_has_more_there_than_can_be_explained_is_cut(kernel: Kernel) -> None:
+def test_who_has_more_there_than_can_be_explained_is_cut(kernel):
     connections = Intake()
     connections.opened(7)
     connections.read(7, 100, b"route")
@@ -68,15 +64,13 @@ def test_who_has_more_there_than_can_be_explained_is_cut(kernel: Kernel) -> None
     assert connections.look(0.0, 1) == {}, "it is cut once"
 
 
-def test_an_honest_neighbor_never_has_so_much_there() -> None:
+def test_an_honest_neighbor_never_has_so_much_there():
     """A window, what was given up of it, and a queue of messages beside them."""
     assert 2 * MOST_WINDOW + HIGH_WATER_MARK * MAX_HEADER_BYTES < HELD_BYTES
 
 
 @pytest.mark.parametrize(("neighbors", "kept"), [(1, LEAST_PEERS), (6, 6)])
-def test_many_connections_hold_no_more_than_neighbors_could(
-    kernel: Kernel, neighbors: int, kept: int
-) -> None:
+def test_many_connections_hold_no_more_than_neighbors_could(kernel, neighbors, kept):
     """The largest go, and honest ones are smaller."""
     connections = Intake()
     for descriptor in range(20):
@@ -88,7 +82,7 @@ def test_many_connections_hold_no_more_than_neighbors_could(
     assert kernel.gone == list(range(20 - kept + 1))
 
 
-def test_strangers_cannot_have_members_cut_by_many_small_connections(kernel: Kernel) -> None:
+def test_strangers_cannot_have_members_cut_by_many_small_connections(kernel):
     """Who has no key may still fill a part of a message, of a frame's size at most."""
     connections = Intake()
     connections.opened(99)
@@ -104,9 +98,7 @@ def test_strangers_cannot_have_members_cut_by_many_small_connections(kernel: Ker
     assert {*floods} <= {*strangers}
 
 
-def test_strangers_leave_descriptors_for_others(
-    kernel: Kernel, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_strangers_leave_descriptors_for_others(kernel, monkeypatch):
     monkeypatch.setattr(sockets, "descriptors", lambda: 10 / STRANGERS)
     connections = Intake()
     for descriptor in range(15):
@@ -119,7 +111,7 @@ def test_strangers_leave_descriptors_for_others(
     assert kernel.gone == [1, 2, 3, 4], "they are cut once"
 
 
-def test_who_never_says_anything_is_cut(kernel: Kernel) -> None:
+def test_who_never_says_anything_is_cut(kernel):
     connections = Intake()
     for descriptor in (1, 2):
         connections.opened(descriptor)
@@ -134,7 +126,7 @@ def test_who_never_says_anything_is_cut(kernel: Kernel) -> None:
     assert kernel.gone == [1]
 
 
-def test_who_sends_nothing_but_rubbish_is_cut(kernel: Kernel) -> None:
+def test_who_sends_nothing_but_rubbish_is_cut(kernel):
     connections = Intake()
     for descriptor, route in ((7, b"liar"), (8, b"honest")):
         connections.opened(descriptor)
@@ -147,7 +139,7 @@ def test_who_sends_nothing_but_rubbish_is_cut(kernel: Kernel) -> None:
     assert kernel.gone == [7]
 
 
-def test_what_was_read_is_no_flood_however_much_it_is(kernel: Kernel) -> None:
+def test_what_was_read_is_no_flood_however_much_it_is(kernel):
     connections = Intake()
     connections.opened(7)
     for _ in range(100):
@@ -156,7 +148,7 @@ def test_what_was_read_is_no_flood_however_much_it_is(kernel: Kernel) -> None:
         assert connections.look(0.0, 1) == {}
 
 
-def test_a_message_in_the_making_is_not_forgotten(kernel: Kernel) -> None:
+def test_a_message_in_the_making_is_not_forgotten(kernel):
     """Only who finishes one has what is left taken for headers; small steps do not help."""
     connections = Intake()
     connections.opened(7)
@@ -168,7 +160,7 @@ def test_a_message_in_the_making_is_not_forgotten(kernel: Kernel) -> None:
     assert kernel.gone == [7]
 
 
-def test_a_descriptor_may_have_another_connection(kernel: Kernel) -> None:
+def test_a_descriptor_may_have_another_connection(kernel):
     connections = Intake()
     connections.opened(7)
     kernel.came[7] = HELD_BYTES
@@ -180,11 +172,9 @@ def test_a_descriptor_may_have_another_connection(kernel: Kernel) -> None:
     assert [flood.peer for flood in connections.look(0.0, 1).values()] == ["B"]
 
 
-def test_connections_are_looked_at_once_a_second_or_when_the_process_has_grown(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_connections_are_looked_at_once_a_second_or_when_the_process_has_grown(monkeypatch):
     size = [1_000_000]
-    looks: list[int] = []
+    looks = []
     monkeypatch.setattr(sockets, "resident_bytes", lambda: size[0])
     monkeypatch.setattr(sockets, "received_bytes", looks.append)
     connections = Intake()
@@ -203,13 +193,13 @@ def test_connections_are_looked_at_once_a_second_or_when_the_process_has_grown(
 
 
 @pytest.fixture
-def called() -> Iterator[Transport]:
+def called():
     transport = Transport("tcp://127.0.0.1:*", {})
     yield transport
     transport.close(0)
 
 
-def endless_message(port: int) -> None:
+def endless_message(port):
     """Says part after part, until nobody listens any more."""
     with socket.create_connection(("127.0.0.1", port)) as calling:
         calling.sendall(GREETING)
@@ -223,14 +213,14 @@ def endless_message(port: int) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux counts what comes")
-def test_a_message_without_an_end_is_cut(called: Transport, until: Until) -> None:
+def test_a_message_without_an_end_is_cut(called, until):
     """ZeroMQ would take it as long as there is memory, and tell nobody."""
     port = int(called.address.rpartition(":")[2])
     calling = threading.Thread(target=endless_message, args=(port,))
     calling.start()
-    found: list[Any] = []
+    found = []
 
-    def is_cut() -> bool:
+    def is_cut():
         found.extend(called.poll(0.1))
         return not calling.is_alive()
 
@@ -238,15 +228,15 @@ def test_a_message_without_an_end_is_cut(called: Transport, until: Until) -> Non
     assert found == [ev.Flooded()]
 
 
-def test_a_caller_that_talks_rubbish_is_cut(called: Transport, until: Until) -> None:
-    found: list[Any] = []
+def test_a_caller_that_talks_rubbish_is_cut(called, until):
+    found = []
     with zmq.Context() as context, context.socket(zmq.DEALER) as liar:
         liar.setsockopt(zmq.LINGER, 0)
         liar.connect(called.address)
         for _ in range(2 * RUBBISH_MAX):
             liar.send(b"rubbish")
 
-        def is_cut() -> bool:
+        def is_cut():
             found.extend(called.poll(0.1))
             return any(isinstance(event, ev.Flooded) for event in found)
 

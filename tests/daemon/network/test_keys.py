@@ -3,7 +3,6 @@
 import os
 import shutil
 import stat
-from pathlib import Path
 
 import pytest
 
@@ -21,7 +20,7 @@ from p2pgan.daemon.network.keys import (
 from p2pgan.errors import ConfigError
 
 
-def public(folder: Path, node: str) -> Path:
+def public(folder, node):
     return folder / AUTHORIZED / f"{node}.key"
 
 
@@ -43,7 +42,7 @@ def ring(folder, said):
     return Keyring(folder, "A", say=said.append)
 
 
-def key(folder: Path, node: str) -> str:
+def key(folder, node):
     return own_pair(folder, node).public
 
 
@@ -98,7 +97,7 @@ def test_a_secret_that_others_can_read_is_refused(folder, mode):
         own_pair(folder, "A")
 
 
-def swapped(folder: Path) -> bytes:
+def swapped(folder):
     """A's public key with B's secret."""
     a, b = own_pair(folder, "A"), own_pair(folder, "B")
     return (folder / "A.key_secret").read_bytes().replace(a.secret.encode(), b.secret.encode())
@@ -165,7 +164,7 @@ def test_a_folder_that_is_gone_lets_nobody_in(folder, ring):
 
 
 def test_what_cannot_be_read_for_the_moment_is_as_it_was(ring, monkeypatch):
-    def refused(path: object) -> None:
+    def refused(path):
         raise OSError(24, "Too many open files")
 
     monkeypatch.setattr(os, "scandir", refused)

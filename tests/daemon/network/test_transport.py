@@ -4,10 +4,8 @@ import socket
 import stat
 import threading
 import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 from unittest.mock import Mock, patch
 
 import pytest
@@ -33,11 +31,11 @@ ANY = "tcp://127.0.0.1:*"
 class Party:
     """A transport with everything that it has ever told."""
 
-    def __init__(self, transport: Transport) -> None:
+    def __init__(self, transport):
         self.transport = transport
-        self.events: list[Any] = []
+        self.events = []
 
-    def of(self, kind: type) -> list[Any]:
+    def of(self, kind):
         """All events of a kind so far, after a look at the sockets."""
         for event in self.transport.poll(0.01):
             if not isinstance(event, ControlRequest):
@@ -50,11 +48,7 @@ class Party:
 def open_party():
     with ExitStack() as stack:
 
-        def open_(
-            neighbors: dict[str, str] | None = None,
-            address: str = ANY,
-            clock: Callable[[], float] = time.monotonic,
-        ) -> Party:
+        def open_(neighbors=None, address=ANY, clock=time.monotonic):
             with patch("p2pgan.daemon.network.transport.time", Mock(monotonic=clock)):
                 transport = Transport(address, neighbors or {})
             stack.callback(transport.close, 0)
@@ -72,7 +66,7 @@ def pair(open_party, until):
     return a, b
 
 
-def order(exchange: str = "A.b.1", clock: int = 1) -> SendVector:
+def order(exchange="A.b.1", clock=1):
     return SendVector(peer="B", exchange=exchange, nets=("G",), round=1, clock=clock)
 
 
@@ -93,7 +87,7 @@ def test_no_answer_is_left_lying_while_much_is_sent(pair):
     messages, under_way, answered, sent = 600, 3, 0, 0
     over = threading.Event()
 
-    def answer() -> None:
+    def answer():
         while not over.is_set():
             for event in b.transport.poll(0.05):
                 if isinstance(event, ev.Received):
@@ -159,9 +153,9 @@ def test_a_vector_that_gets_no_credit_goes_on_after_a_while(open_party, until):
     a = open_party({"B": b.transport.address}, clock=lambda: now_s[0])
     until(lambda: a.of(ev.LinkUp))
     a.transport.send_vector(order(), bytes(3 * START_WINDOW), 262_144)
-    came: list[Any] = []
+    came = []
 
-    def comes(size: int) -> bool:
+    def comes(size):
         """Nobody answers: what `b` hears is not carried."""
         a.of(ev.LinkUp)
         came.extend(b.transport.poll(0.01))
@@ -388,7 +382,7 @@ def test_callers_that_come_faster_than_they_are_read_do_not_stop_the_loop(open_p
     called = open_party()
     told = []
 
-    def one_more(monitor: Any) -> dict[str, int]:
+    def one_more(monitor):
         told.append(monitor)
         return {"event": zmq.EVENT_ACCEPTED, "value": 0}
 

@@ -58,11 +58,11 @@ sys.exit(1 if ended.failed else 0)
 class Session:
     """A supervisor, and all processes that descend from it."""
 
-    def __init__(self, out: Path, *more: str) -> None:
+    def __init__(self, out, *more):
         self.out = out
         self.supervisor = Forked("-c", IMPATIENT, out, *more, cwd=Path(__file__).parents[3])
 
-    def pids(self) -> set[int]:
+    def pids(self):
         """Who is there; zombies are not."""
         found = set()
         for path in Path("/proc").glob("[0-9]*/stat"):
@@ -72,10 +72,10 @@ class Session:
                     found.add(int(path.parent.name))
         return found
 
-    def is_over(self) -> bool:
+    def is_over(self):
         return not self.pids()
 
-    def started(self) -> dict[str, int]:
+    def started(self):
         """Process id of each node that is up."""
         if len(RunDirectory(self.out).event_files()) < 3:
             return {}
@@ -85,13 +85,13 @@ class Session:
             if isinstance(record.body, NodeStarted) and record.body.pid is not None
         }
 
-    def is_training(self) -> bool:
+    def is_training(self):
         if len(self.started()) < 3:
             return False
         records = records_of(RunDirectory(self.out))
         return len({r.node for r in records if isinstance(r.body, RoundFinished)}) == 3
 
-    def fork_server(self) -> int:
+    def fork_server(self):
         """The parent of all nodes."""
         (parent,) = {
             int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
@@ -99,12 +99,12 @@ class Session:
         }
         return parent
 
-    def stopped(self) -> set[str]:
+    def stopped(self):
         """Nodes that have ended in good order."""
         records = records_of(RunDirectory(self.out))
         return {record.node for record in records if isinstance(record.body, NodeStopped)}
 
-    def close(self) -> None:
+    def close(self):
         with self.supervisor:
             for pid in self.pids():
                 with suppress(ProcessLookupError):
@@ -195,7 +195,7 @@ def system(monkeypatch):
     return system
 
 
-def child_plan() -> children.ChildPlan:
+def child_plan():
     plan = SimpleNamespace(config=RunConfig())
     return children.ChildPlan(
         launch=plan, stderr=Mock(), lifeline=Mock(), code=(("key", "source"),)

@@ -3,13 +3,11 @@
 import errno
 import os
 import signal
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 from unittest.mock import Mock
 
 import msgspec
@@ -42,11 +40,11 @@ POLICY = RestartPolicy(when="on-failure", most=2)
 class Processes:
     """A context whose processes are none; `start` may fail, or be interrupted."""
 
-    def __init__(self) -> None:
-        self.on_start: Callable[[], None] = lambda: None
-        self.started: list[str] = []
+    def __init__(self):
+        self.on_start = lambda: None
+        self.started = []
 
-    def Process(self, *, name: str, **_: Any) -> Any:
+    def Process(self, *, name, **_):
         return Process(self, name)
 
 
@@ -55,11 +53,11 @@ class Process:
 
     exitcode = None
 
-    def __init__(self, processes: Processes, name: str) -> None:
+    def __init__(self, processes, name):
         self.processes, self.name = processes, name
-        self.pid: int | None = None
+        self.pid = None
 
-    def start(self) -> None:
+    def start(self):
         if self.name != "guard":
             self.processes.on_start()
         self.pid = 10**9
@@ -100,11 +98,11 @@ def test_who_cannot_be_started_again_has_failed_once_more(family, processes, err
     """The others go on; in the end it stays down."""
     (child,) = family.children
 
-    def refuse() -> None:
+    def refuse():
         raise error
 
     processes.on_start = refuse
-    said: list[str] = []
+    said = []
     for _ in range(POLICY.most):
         family._start_again(said.append)
         assert child.again_at_s is not None
@@ -119,12 +117,12 @@ def test_who_can_be_started_at_the_second_time_is_there(family, processes):
     (child,) = family.children
     errors = [BlockingIOError(errno.EAGAIN, "Resource temporarily unavailable")]
 
-    def refuse_once() -> None:
+    def refuse_once():
         if errors:
             raise errors.pop()
 
     processes.on_start = refuse_once
-    said: list[str] = []
+    said = []
     family._start_again(said.append)
     child.again_at_s = 0.0
     family._start_again(said.append)
@@ -139,7 +137,7 @@ def test_who_can_be_started_at_the_second_time_is_there(family, processes):
 def test_who_is_started_while_all_are_asked_to_stop_hears_of_it(
     family, processes, monkeypatch, ask, wish
 ):
-    asked: list[tuple[int, int]] = []
+    asked = []
     monkeypatch.setattr(os, "kill", lambda pid, number: asked.append((pid, number)))
     processes.on_start = lambda: ask(family)
     family._start_again(lambda line: None)
@@ -206,7 +204,7 @@ def mocked(tmp_path, monkeypatch):
     monkeypatch.setattr(family_module, "time", SimpleNamespace(monotonic=clock))
     monkeypatch.setattr(family_module, "in_time", lambda record: record.time_s)
 
-    def start(settings: str = "", but: str = "", **options: Any) -> NodeProcesses:
+    def start(settings="", but="", **options):
         plan, directory = small_plan(settings), RunDirectory(tmp_path)
         made = NodeProcesses(
             plan=plan, directory=directory, run="run", data_dir=Path("data"), **options
@@ -217,7 +215,7 @@ def mocked(tmp_path, monkeypatch):
     return SimpleNamespace(start=start, clock=clock, kill=kill)
 
 
-def watched_once(family: NodeProcesses) -> Any:
+def watched_once(family):
     """Lets the supervisor make one pass over its nodes, and returns the reported progress."""
     report = Mock(side_effect=[None, StopIteration])
     with suppress(StopIteration):

@@ -4,10 +4,7 @@ import multiprocessing
 import os
 import signal
 import threading
-from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -17,7 +14,7 @@ from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon.up import supervisor
-from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy, error_line
+from p2pgan.daemon.up.processes import NodeProcesses, RestartPolicy, error_line
 from p2pgan.daemon.up.supervisor import UpOptions
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.node.replay import play_run
@@ -46,21 +43,21 @@ ENDLESS = msgspec.structs.replace(CONFIG, iterations=10**8, score=ScoreConfig(sa
 pytestmark = pytest.mark.usefixtures("alert_supervisor")
 
 
-def run(config: RunConfig, out: Path, on_progress: Callable[[Progress], None]) -> Any:
-    said: list[str] = []
+def run(config, out, on_progress):
+    said = []
     outcome = supervisor.up(config, out.parent, out, on_progress=on_progress, say=said.append)
     assert said[0].startswith("computing on ")
     return outcome, said[1:]
 
 
-def check_gone(out: Path) -> None:
+def check_gone(out):
     """No process of the run is left."""
     started = bodies(out, NodeStarted)
     assert started
     assert all(is_gone(body.pid) for body in started)
 
 
-def check_books(directory: RunDirectory, *, dead: frozenset[str]) -> None:
+def check_books(directory, *, dead):
     """What was sent was received or dropped, but for what was in the hands of those who died."""
     counted = tally(directory)
     assert counted.unbalanced() == []
@@ -73,7 +70,7 @@ def check_books(directory: RunDirectory, *, dead: frozenset[str]) -> None:
 @pytest.fixture(scope="module")
 def finished(tmp_path_factory):
     out = tmp_path_factory.mktemp("up") / "run"
-    seen: list[Progress] = []
+    seen = []
     daemon = msgspec.structs.replace(CONFIG.daemon, tape_mb=10.0)
     outcome, said = run(msgspec.structs.replace(CONFIG, daemon=daemon), out, seen.append)
     assert said == []
@@ -168,9 +165,9 @@ def test_progress_counts_all_nodes(finished):
 def test_a_killed_node_can_be_started_again(tmp_path):
     """At its own address; what stays down after too many starts has failed."""
     out = tmp_path / "run"
-    killed: list[int] = []
+    killed = []
 
-    def on_progress(progress: Progress) -> None:
+    def on_progress(progress):
         if not killed and progress.iterations < 100:  # there may be no log yet
             return
         if sum("node 1 died" in line for line in said) == 2:
@@ -180,7 +177,7 @@ def test_a_killed_node_can_be_started_again(tmp_path):
             os.kill(killed[-1], signal.SIGKILL)
 
     options = UpOptions(policy=RestartPolicy(when="on-failure", most=1))
-    said: list[str] = []
+    said = []
     outcome = supervisor.up(
         ENDLESS, tmp_path, out, on_progress=on_progress, say=said.append, options=options
     )
@@ -202,7 +199,7 @@ def test_an_interrupt_stops_all_in_good_order_and_a_second_one_at_once(tmp_path,
     out = tmp_path / "run"
     left = [times]
 
-    def on_progress(progress: Progress) -> None:
+    def on_progress(progress):
         if progress.iterations >= 100 and left[0]:
             left[0] -= 1
             signal.raise_signal(signal.SIGINT)
@@ -224,7 +221,7 @@ def test_an_interrupt_in_the_middle_of_starting_forgets_nobody(tmp_path, monkeyp
     """Nodes that start after the interrupt have to hear of it too."""
     plan, calls = NodeProcesses._launch, iter(range(10))
 
-    def interrupted_plan(family: Any, node: str, **options: Any) -> Any:
+    def interrupted_plan(family, node, **options):
         if next(calls) == before:
             signal.raise_signal(signal.SIGINT)
         return plan(family, node, **options)
@@ -262,9 +259,9 @@ def test_the_error_of_a_node_is_its_last_line(tmp_path, text, line):
 
 def test_signal_handlers_are_left_alone_outside_the_main_thread(tmp_path):
     """A program that runs `up` in a thread keeps its own handlers, and gets the same errors."""
-    caught: list[BaseException] = []
+    caught = []
 
-    def in_thread() -> None:
+    def in_thread():
         try:
             run(RunConfig(algorithm="centralised"), tmp_path / "run", lambda progress: None)
         except ConfigError as error:

@@ -1,7 +1,5 @@
 """The ports that a run holds, and what stays as it was when it goes on."""
 
-from pathlib import Path
-
 import pytest
 import zmq
 
@@ -21,7 +19,7 @@ from p2pgan.plan.start import begin
 from p2pgan.record.rundir import RunDirectory
 
 
-def begun(tmp_path: Path, ports: list[int], name: str = "run") -> RunDirectory:
+def begun(tmp_path, ports, name="run"):
     """A run directory as `up` leaves it, without logs."""
     config = RunConfig(nodes=2, overlay="ring", iterations=100, device="cpu")
     experiment = prepare(config, tmp_path)

@@ -1,7 +1,6 @@
 """One node by itself, and all by pairs."""
 
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -21,15 +20,14 @@ from p2pgan.record.schema import (
     VectorReceived,
 )
 from p2pgan.record.schema import VectorSent as Sent
-from p2pgan.types import Net
 
-GD: list[Net] = ["G", "D"]
+GD = ["G", "D"]
 
 
 @pytest.fixture
 def watched(run):
     for at_s, number in enumerate(("1", "2"), 1):
-        fields: dict[str, Any] = {"round": at_s, "nets": GD, "exchange": number}
+        fields = {"round": at_s, "nets": GD, "exchange": number}
         run.write("a", Sent(peer="b", bytes=10 * at_s, **fields), at_s)
         run.write("b", VectorReceived(peer="a", bytes=10 * at_s, **fields), at_s)
         run.write("b", VectorMixed(peer="a", staleness_rounds=at_s, **fields), at_s)

@@ -59,8 +59,8 @@ def show(tab):
 
     A test's server may end before its page does, so a lost connection is no complaint either.
     """
-    complaints: list[str] = []
-    pages: set[Page] = set()
+    complaints = []
+    pages = set()
 
     def heard(message):
         is_excused = "/api/" in message.location["url"] or SERVER_GONE.search(message.text)

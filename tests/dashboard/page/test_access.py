@@ -1,7 +1,5 @@
 """Everybody can use the page: axe-core looks at a phone's and a desk's width."""
 
-from typing import Any
-
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
@@ -15,7 +13,7 @@ pytestmark = pytest.mark.slow
 
 def findings(page):
     """What axe-core calls serious or critical, with the places."""
-    found: list[dict[str, Any]] = Axe().run(page).response["violations"]
+    found = Axe().run(page).response["violations"]
     return [
         f"{one['id']}: {node['target']} {node['failureSummary']}"
         for one in found

@@ -2,7 +2,6 @@
 
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -12,7 +11,6 @@ from p2pgan.dashboard.state.frames import FLIGHTS_MAX, Frame, curves, flights, p
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import Playback, WatchedRun
 from p2pgan.record.schema import (
-    Body,
     Consensus,
     FaultInjected,
     NodeStarted,
@@ -40,7 +38,7 @@ def scored(fid, round=1):
 @pytest.fixture
 def timeline(say):
     """Two nodes, two rounds a second apart; `b` crashes in between."""
-    lines: list[tuple[float, str, Body]] = [
+    lines = [
         (0, "a", NodeStarted()),
         (0, "b", NodeStarted()),
         (1, "a", VectorSent(peer="b", round=1, nets=["G"], exchange="1", bytes=40)),
@@ -91,7 +89,7 @@ def test_a_vector_is_of_no_use_once_at_most(say):
         ("a.0.3", "sent", "received", "given up", "late"),
     ):
         for step in steps:
-            fields: dict[str, Any] = {"round": 1, "nets": ["G"], "exchange": exchange}
+            fields = {"round": 1, "nets": ["G"], "exchange": exchange}
             match step:
                 case "sent":
                     timeline.add(say("a", VectorSent(peer="b", bytes=1, **fields)))

@@ -1,7 +1,7 @@
 """What is told of a run and of its nodes."""
 
 from p2pgan.dashboard.state.news import Chronicle
-from p2pgan.record.schema import Body, NodeStarted, PeerLost, RunStarted, Scores
+from p2pgan.record.schema import NodeStarted, PeerLost, RunStarted, Scores
 
 
 def test_all_peers_say_it_and_the_first_is_news(say):
@@ -18,7 +18,7 @@ def test_all_peers_say_it_and_the_first_is_news(say):
 
 def test_what_each_does_all_the_time_is_left_to_its_story(say):
     told = Chronicle()
-    bodies: list[Body] = [
+    bodies = [
         NodeStarted(),
         Scores(round=1, iterations=20, fid=3.0, ms=1.0, samples=5),
     ]

@@ -1,7 +1,6 @@
 """Records as tables of numbers."""
 
 from pathlib import Path
-from typing import Any
 
 import networkx as nx
 import pytest
@@ -75,7 +74,7 @@ def test_nodes_and_edges_come_in_the_order_in_which_they_are_named(say):
 
 def test_a_drop_is_on_the_way_from_whoever_sent_it(say):
     run = Timeline(Path())
-    fields: dict[str, Any] = {"round": 1, "nets": list(NETS)}
+    fields = {"round": 1, "nets": list(NETS)}
     for node, body in (
         ("a", VectorSent(peer="b", exchange="1", bytes=9, **fields)),
         ("a", VectorDropped(peer="b", exchange="1", reason="link is down", **fields)),
@@ -94,7 +93,7 @@ def test_a_drop_is_on_the_way_from_whoever_sent_it(say):
 def test_a_peer_may_name_any_round_and_networks(say):
     """It is in the log of whoever got its vector."""
     run = Timeline(Path())
-    fields: dict[str, Any] = {"peer": "a", "round": 2**62, "nets": ["G"], "exchange": "a.0.1"}
+    fields = {"peer": "a", "round": 2**62, "nets": ["G"], "exchange": "a.0.1"}
     run.add(say("b", VectorReceived(bytes=2**62, **fields)))
     run.add(say("b", VectorMixed(staleness_rounds=5 - 2**62, **fields)))
     run.add(say("b", VectorDropped(reason="nets", **fields | {"nets": ["D", "G", "G"]})))

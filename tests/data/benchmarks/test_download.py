@@ -7,10 +7,8 @@ import io
 import os
 import tarfile
 import threading
-from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
 import pytest
 
@@ -39,14 +37,14 @@ class Server:
     cut_after_bytes: int | None = None
     """Close the connection after so many bytes of a body."""
 
-    def remote(self, *folders: str, name: str = "file.gz", body: bytes = CONTENTS) -> Remote:
+    def remote(self, *folders, name="file.gz", body=CONTENTS):
         sha256 = hashlib.sha256(body).hexdigest()
         return Remote(name, sha256, tuple(f"{self.url}/{each}/" for each in folders))
 
 
-def handler_of(server: Server) -> type[BaseHTTPRequestHandler]:
+def handler_of(server):
     class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
+        def do_GET(self):
             server.asked.append(self.path)
             body = server.files.get(self.path)
             if body is None:
@@ -58,14 +56,14 @@ def handler_of(server: Server) -> type[BaseHTTPRequestHandler]:
             with contextlib.suppress(ConnectionError):  # the client may hang up
                 self.wfile.write(body[: server.cut_after_bytes])
 
-        def log_message(self, format: str, *args: object) -> None:
+        def log_message(self, format, *args):
             del format, args
 
     return Handler
 
 
 @pytest.fixture
-def server() -> Iterator[Server]:
+def server():
     state = Server()
     http = ThreadingHTTPServer(("127.0.0.1", 0), handler_of(state))
     state.url = f"http://127.0.0.1:{http.server_port}"
@@ -77,7 +75,7 @@ def server() -> Iterator[Server]:
     thread.join()
 
 
-def test_the_next_mirror_is_tried(server: Server, tmp_path: Path) -> None:
+def test_the_next_mirror_is_tried(server, tmp_path):
     """The first does not have it, the second has something else of the same length."""
     server.files["/bad/file.gz"] = CONTENTS[::-1]
     server.files["/good/file.gz"] = CONTENTS
@@ -90,7 +88,7 @@ def test_the_next_mirror_is_tried(server: Server, tmp_path: Path) -> None:
     ]
 
 
-def test_all_mirrors_down_is_one_line_with_each_reason(server: Server, tmp_path: Path) -> None:
+def test_all_mirrors_down_is_one_line_with_each_reason(server, tmp_path):
     server.files["/bad/file.gz"] = CONTENTS[::-1]
     (tmp_path / "file.gz").write_bytes(b"what was there before")
     with pytest.raises(DataError) as caught:
@@ -103,14 +101,14 @@ def test_all_mirrors_down_is_one_line_with_each_reason(server: Server, tmp_path:
     assert (tmp_path / "file.gz").read_bytes() == b"what was there before"
 
 
-def test_a_broken_connection_leaves_nothing_behind(server: Server, tmp_path: Path) -> None:
+def test_a_broken_connection_leaves_nothing_behind(server, tmp_path):
     server.files["/a/file.gz"], server.cut_after_bytes = CONTENTS, 1000
     with pytest.raises(DataError, match=r"cannot download.*check the network"):
         fetch(server.remote("a"), tmp_path / "file.gz")
     assert not [*tmp_path.iterdir()]
 
 
-def tiny_catalog(monkeypatch: pytest.MonkeyPatch, server: Server) -> dict[str, bytes]:
+def tiny_catalog(monkeypatch, server):
     """MNIST of four tiny files, served by the server; returns their contents by file name."""
     remotes, contents = [], {}
     for number, stem in enumerate(catalog.CONTENTS["mnist"]):
@@ -123,9 +121,7 @@ def tiny_catalog(monkeypatch: pytest.MonkeyPatch, server: Server) -> dict[str, b
     return contents
 
 
-def test_a_data_set_is_fetched_once(
-    server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_data_set_is_fetched_once(server, tmp_path, monkeypatch):
     contents = tiny_catalog(monkeypatch, server)
     paths = download("mnist", tmp_path / "new" / "folder")
     assert {path.name: path.read_bytes() for path in paths} == contents
@@ -134,9 +130,7 @@ def test_a_data_set_is_fetched_once(
     assert len(server.asked) == 4, "nothing is fetched twice"
 
 
-def test_only_damaged_files_are_fetched_again(
-    server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_only_damaged_files_are_fetched_again(server, tmp_path, monkeypatch):
     contents = tiny_catalog(monkeypatch, server)
     paths = download("mnist", tmp_path)
     paths[2].write_bytes(paths[2].read_bytes()[:-3])
@@ -146,22 +140,22 @@ def test_only_damaged_files_are_fetched_again(
     assert paths[2].read_bytes() == contents[paths[2].name]
 
 
-def test_the_embedded_data_set_needs_no_download(tmp_path: Path) -> None:
+def test_the_embedded_data_set_needs_no_download(tmp_path):
     assert download("digits", tmp_path) == []
 
 
-def test_an_unknown_data_set_gets_the_nearest_match(tmp_path: Path) -> None:
+def test_an_unknown_data_set_gets_the_nearest_match(tmp_path):
     with pytest.raises(DataError, match="did you mean `mnist`"):
         download("mnits", tmp_path)
 
 
-def test_a_folder_that_cannot_be_made_is_a_data_error(tmp_path: Path) -> None:
+def test_a_folder_that_cannot_be_made_is_a_data_error(tmp_path):
     (tmp_path / "file").write_bytes(b"")
     with pytest.raises(DataError, match="Not a directory"):
         download("mnist", tmp_path / "file")
 
 
-def archive(members: dict[str, bytes]) -> bytes:
+def archive(members):
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w:gz") as tar:
         for name, body in members.items():
@@ -172,7 +166,7 @@ def archive(members: dict[str, bytes]) -> bytes:
 
 
 @pytest.fixture
-def small_batches(monkeypatch: pytest.MonkeyPatch) -> dict[str, bytes]:
+def small_batches(monkeypatch):
     """CIFAR-10 batches of one record each, by name in the archive."""
     monkeypatch.setattr("p2pgan.data.benchmarks.download.CIFAR_BATCH_BYTES", 3073)
     bodies = {stem: bytes([n]) * 3073 for n, stem in enumerate(catalog.CONTENTS["cifar10"])}
@@ -182,11 +176,8 @@ def small_batches(monkeypatch: pytest.MonkeyPatch) -> dict[str, bytes]:
 
 
 def test_cifar_is_fetched_unpacked_and_not_fetched_again(
-    server: Server,
-    tmp_path: Path,
-    small_batches: dict[str, bytes],
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+    server, tmp_path, small_batches, monkeypatch
+):
     body = archive({"../evil": b"x", "cifar-10-batches-bin/readme.html": b"x"} | small_batches)
     server.files["/c/cifar-10-binary.tar.gz"] = body
     remote = server.remote("c", name="cifar-10-binary.tar.gz", body=body)
@@ -198,10 +189,7 @@ def test_cifar_is_fetched_unpacked_and_not_fetched_again(
     assert len(server.asked) == 1
 
 
-WriteMnist = Callable[..., Path]
-
-
-def bless(monkeypatch: pytest.MonkeyPatch, data_dir: Path) -> None:
+def bless(monkeypatch, data_dir):
     """Declares the tiny files to be the publishers' own."""
     for stem in catalog.CONTENTS["mnist"]:
         plain = read_plain(data_dir / "mnist" / f"{stem}.gz", limit_bytes=10**6, name="mnist")
@@ -209,9 +197,7 @@ def bless(monkeypatch: pytest.MonkeyPatch, data_dir: Path) -> None:
         monkeypatch.setitem(catalog.CONTENTS["mnist"], stem, sha256)
 
 
-def test_a_data_set_as_published_has_nothing_to_note_but_its_size(
-    write_mnist: WriteMnist, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_data_set_as_published_has_nothing_to_note_but_its_size(write_mnist, monkeypatch):
     data_dir = write_mnist(30, 10)
     bless(monkeypatch, data_dir)
     state = verify("mnist", data_dir)
@@ -219,9 +205,7 @@ def test_a_data_set_as_published_has_nothing_to_note_but_its_size(
     assert state.note == "30 of 60,000 training images, 10 of 10,000 test images"
 
 
-def test_other_contents_of_the_right_form_are_noted(
-    write_mnist: WriteMnist, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_other_contents_of_the_right_form_are_noted(write_mnist, monkeypatch):
     """A re-encoded copy may be used, but its user should know."""
     data_dir = write_mnist(30, 10)
     bless(monkeypatch, data_dir)
@@ -232,7 +216,7 @@ def test_other_contents_of_the_right_form_are_noted(
 
 
 @pytest.mark.parametrize(("damage", "said"), [("truncate", "corrupt"), ("remove", "missing")])
-def test_a_damaged_or_absent_file_is_named(write_mnist: WriteMnist, damage: str, said: str) -> None:
+def test_a_damaged_or_absent_file_is_named(write_mnist, damage, said):
     data_dir = write_mnist()
     path = data_dir / "mnist" / "train-images-idx3-ubyte.gz"
     if damage == "truncate":
@@ -245,6 +229,6 @@ def test_a_damaged_or_absent_file_is_named(write_mnist: WriteMnist, damage: str,
     assert not is_original(data_dir / "mnist", "mnist", "train-images-idx3-ubyte")
 
 
-def test_an_unknown_name_is_an_error(tmp_path: Path) -> None:
+def test_an_unknown_name_is_an_error(tmp_path):
     with pytest.raises(DataError, match="did you mean `cifar10`"):
         verify("cifar", tmp_path)

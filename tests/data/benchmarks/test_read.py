@@ -1,8 +1,6 @@
 """Named data sets where other tools put them."""
 
 import shutil
-from collections.abc import Callable
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -14,16 +12,14 @@ from p2pgan.data.own import read_own
 from p2pgan.errors import DataError
 from tests.data.formats import folder_data
 
-WriteMnist = Callable[..., Path]
 
-
-def as_torchvision(data_dir: Path) -> Path:
+def as_torchvision(data_dir):
     (data_dir / "MNIST").mkdir()
     shutil.move(data_dir / "mnist", data_dir / "MNIST" / "raw")
     return data_dir
 
 
-def test_mnist_is_found_where_torchvision_puts_it(write_mnist: WriteMnist) -> None:
+def test_mnist_is_found_where_torchvision_puts_it(write_mnist):
     data_dir = as_torchvision(write_mnist(30, 10))
     state = verify("mnist", data_dir)
     assert (state.state, state.place) == ("present", str(data_dir / "MNIST" / "raw"))
@@ -31,7 +27,7 @@ def test_mnist_is_found_where_torchvision_puts_it(write_mnist: WriteMnist) -> No
 
 
 @pytest.mark.parametrize("place", [".", "mnist"])
-def test_a_node_may_have_them_as_its_own(write_mnist: WriteMnist, place: str) -> None:
+def test_a_node_may_have_them_as_its_own(write_mnist, place):
     path = write_mnist(30, 10) / place
     wanted = ImageSpec(shape=(3, 14, 14), classes=tuple("9876543210"))
     own = read_own(path, wanted, store=None, say=lambda line: None)
@@ -40,7 +36,7 @@ def test_a_node_may_have_them_as_its_own(write_mnist: WriteMnist, place: str) ->
     assert own.dataset.labels.tolist() == [*range(9, -1, -1)] * 3
 
 
-def test_one_part_of_them_is_enough(write_mnist: WriteMnist) -> None:
+def test_one_part_of_them_is_enough(write_mnist):
     path = write_mnist(200, 10) / "mnist"
     for file in path.glob("t10k*"):
         file.unlink()

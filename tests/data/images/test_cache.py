@@ -4,7 +4,6 @@ import os
 import random
 import stat
 from functools import partial
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -24,15 +23,15 @@ from p2pgan.data.images.cache import (
     shape_name,
     write_cache,
 )
-from p2pgan.data.images.decode import ImageFile, read_image
+from p2pgan.data.images.decode import read_image
 from p2pgan.data.images.rules import Rules
-from p2pgan.data.own import OwnImages, read_own
+from p2pgan.data.own import read_own
 from p2pgan.errors import DataError
 from p2pgan.plan.images import shared_images
 
 
 @pytest.fixture
-def photos(tmp_path: Path) -> Path:
+def photos(tmp_path):
     """Thirty pictures, each of its own."""
     rng = np.random.default_rng(5)
     (tmp_path / "photos").mkdir()
@@ -43,11 +42,11 @@ def photos(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def decoded(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def decoded(monkeypatch):
     """Names of the files that are decoded from now on."""
-    names: list[str] = []
+    names = []
 
-    def counted(rules: Rules, path: Path, shape: tuple[int, int, int], _: None) -> ImageFile:
+    def counted(rules, path, shape, _):
         names.append(path.name)
         return read_image(rules, path, shape)
 
@@ -55,12 +54,12 @@ def decoded(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return names
 
 
-def read(photos: Path, size: int = 8) -> OwnImages:
+def read(photos, size=8):
     wanted = ImageSpec(shape=(3, size, size))
     return read_own(photos, wanted, store=photos.parent / "store", say=lambda line: None)
 
 
-def same(one: OwnImages, other: OwnImages) -> bool:
+def same(one, other):
     pairs = (
         (one.dataset.images, other.dataset.images),
         (one.dataset.test_images, other.dataset.test_images),
@@ -68,18 +67,18 @@ def same(one: OwnImages, other: OwnImages) -> bool:
     return all(np.array_equal(a, b) for a, b in pairs)
 
 
-def caches(photos: Path) -> list[Path]:
+def caches(photos):
     return sorted((photos.parent / "store").rglob("*.images"))
 
 
-def test_images_are_decoded_once(photos: Path, decoded: list[str]) -> None:
+def test_images_are_decoded_once(photos, decoded):
     first = read(photos)
     assert len(decoded) == 30
     assert same(first, read(photos))
     assert len(decoded) == 30
 
 
-def test_only_the_owner_can_read_what_is_kept(photos: Path) -> None:
+def test_only_the_owner_can_read_what_is_kept(photos):
     read(photos)
     store = photos.parent / "store"
     modes = {path: stat.S_IMODE(path.stat().st_mode) for path in (store, *store.rglob("*"))}
@@ -87,7 +86,7 @@ def test_only_the_owner_can_read_what_is_kept(photos: Path) -> None:
     assert {modes[path] for path in modes if path.is_file()} == {0o600}
 
 
-def test_changed_images_are_read_anew(photos: Path, decoded: list[str]) -> None:
+def test_changed_images_are_read_anew(photos, decoded):
     read(photos)
     decoded.clear()
     Image.new("RGB", (12, 12), (1, 2, 3)).save(photos / "7.png")
@@ -98,7 +97,7 @@ def test_changed_images_are_read_anew(photos: Path, decoded: list[str]) -> None:
     assert {(1, 2, 3), (4, 5, 6)} <= colors
 
 
-def test_withdrawn_images_leave_every_cache(photos: Path) -> None:
+def test_withdrawn_images_leave_every_cache(photos):
     read(photos, 12)
     read(photos)
     assert len(caches(photos)) == 2
@@ -111,7 +110,7 @@ def test_withdrawn_images_leave_every_cache(photos: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("place", [0.1, 0.5, 0.9, 0.999])
-def test_a_damaged_cache_is_made_anew(photos: Path, decoded: list[str], place: float) -> None:
+def test_a_damaged_cache_is_made_anew(photos, decoded, place):
     first = read(photos)
     (cache,) = caches(photos)
     whole = cache.read_bytes()
@@ -125,10 +124,8 @@ def test_a_damaged_cache_is_made_anew(photos: Path, decoded: list[str], place: f
         assert cache.read_bytes() == whole
 
 
-def test_a_start_that_is_broken_off_is_gone_on_with(
-    photos: Path, decoded: list[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def interrupted(*arguments: object) -> fitting.Decoded:
+def test_a_start_that_is_broken_off_is_gone_on_with(photos, decoded, monkeypatch):
+    def interrupted(*arguments):
         if len(decoded) == 20:
             raise KeyboardInterrupt
         return decode(*arguments)  # type: ignore[arg-type]
@@ -143,12 +140,12 @@ def test_a_start_that_is_broken_off_is_gone_on_with(
     assert len(decoded) == len(set(decoded)) == 30
 
 
-def test_a_full_disk_is_no_reason_to_stop(photos: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def full(*_: object) -> None:
+def test_a_full_disk_is_no_reason_to_stop(photos, monkeypatch):
+    def full(*_):
         raise DataError(expected="room", got="No space left on device", at="the cache")
 
     monkeypatch.setattr(fitting, "write_cache", full)
-    lines: list[str] = []
+    lines = []
     read_own(photos, ImageSpec(shape=(3, 8, 8)), store=photos.parent / "store", say=lines.append)
     assert any("cannot cache" in line for line in lines)
 
@@ -168,7 +165,7 @@ STAMPS = {("a.tif",): (1, 2, 3), ("b.png",): (4, 5, 6)}
 
 
 @pytest.fixture
-def stored(tmp_path: Path) -> Path:
+def stored(tmp_path):
     """A cache of a file with two pages, and of one with a single page."""
     pages = [PageEntry(digest_of(page)) for page in PAGES]
     files = zip(STAMPS.items(), (pages[:2], pages[2:]), strict=True)

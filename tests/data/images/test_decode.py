@@ -1,7 +1,5 @@
 """One image file: every mode and depth shows what a viewer shows."""
 
-from pathlib import Path
-
 import numpy as np
 import pytest
 from PIL import Image, TiffImagePlugin
@@ -16,48 +14,45 @@ GREY = (1, 8, 16)
 COLOR = (3, 8, 16)
 
 
-def ramp(white: float, kind: type = np.uint16) -> np.ndarray:
+def ramp(white, kind=np.uint16):
     """From black on the left to white on the right, 16 wide."""
     return np.broadcast_to(np.linspace(0, white, 16), (8, 16)).astype(kind)
 
 
-def read_row(path: Path, shape: tuple[int, int, int] = GREY) -> list[int]:
+def read_row(path, shape=GREY):
     """The first row of the one image in a file."""
     (page,) = read_image(Rules(), path, shape).pages
     assert page.pixels.shape == shape
-    row: list[int] = page.pixels[0, 0].tolist()
-    return row
+    return page.pixels[0, 0].tolist()
 
 
 @pytest.mark.parametrize("suffix", ["png", "tif"])
 @pytest.mark.parametrize("white", [255, 1023, 4095, 65535])
-def test_greys_of_any_depth_go_from_dark_to_bright(tmp_path: Path, suffix: str, white: int) -> None:
+def test_greys_of_any_depth_go_from_dark_to_bright(tmp_path, suffix, white):
     Image.fromarray(ramp(white)).save(tmp_path / f"scan.{suffix}")
     for shape in (GREY, COLOR):
         row = read_row(tmp_path / f"scan.{suffix}", shape)
         assert np.abs(np.array(row) - np.linspace(0, 255, 16)).max() <= 1
 
 
-def test_floats_from_0_to_1_are_greys(tmp_path: Path) -> None:
+def test_floats_from_0_to_1_are_greys(tmp_path):
     Image.fromarray(ramp(1, np.float32)).save(tmp_path / "scan.tif")
     assert np.abs(np.array(read_row(tmp_path / "scan.tif")) - np.linspace(0, 255, 16)).max() <= 1
 
 
-def test_all_images_of_a_folder_get_the_same_white(tmp_path: Path) -> None:
+def test_all_images_of_a_folder_get_the_same_white(tmp_path):
     """A dark scan stays darker than a bright one."""
     assert read(tmp_path, 1000, 4000)[0] == [62, 249]
 
 
-def test_a_scan_whose_zero_is_white_is_turned(tmp_path: Path) -> None:
+def test_a_scan_whose_zero_is_white_is_turned(tmp_path):
     Image.fromarray(ramp(65535)).save(tmp_path / "scan.tif", tiffinfo={262: 0})
     assert read_row(tmp_path / "scan.tif") == pytest.approx(np.linspace(255, 0, 16), abs=1)
 
 
 @pytest.mark.parametrize("mode", ["RGBA", "LA", "P"])
 @pytest.mark.parametrize("shape", [GREY, COLOR])
-def test_what_is_transparent_is_white(
-    tmp_path: Path, mode: str, shape: tuple[int, int, int]
-) -> None:
+def test_what_is_transparent_is_white(tmp_path, mode, shape):
     """A black shape on nothing."""
     image = Image.new("RGBA", (16, 8), (0, 0, 0, 0))
     image.paste((0, 0, 0, 255), (0, 0, 8, 8))
@@ -67,7 +62,7 @@ def test_what_is_transparent_is_white(
     assert row[9:] == [255] * 7
 
 
-def test_every_page_of_a_tiff_file_is_an_image(tmp_path: Path) -> None:
+def test_every_page_of_a_tiff_file_is_an_image(tmp_path):
     slices = [Image.new("L", (16, 8), grey) for grey in (10, 20, 30)]
     slices[0].save(tmp_path / "volume.tif", save_all=True, append_images=slices[1:])
     pages = read_image(Rules(), tmp_path / "volume.tif", GREY).pages
@@ -86,7 +81,7 @@ def test_a_thumbnail_or_a_mask_in_a_tiff_file_is_no_page(tmp_path, subfile, gray
 
 
 @pytest.mark.parametrize("suffix", ["gif", "webp", "png"])
-def test_an_animation_is_its_first_picture(tmp_path: Path, suffix: str) -> None:
+def test_an_animation_is_its_first_picture(tmp_path, suffix):
     pictures = [Image.new("RGB", (16, 8), (grey,) * 3) for grey in (0, 255)]
     path = tmp_path / f"moving.{suffix}"
     pictures[0].save(path, save_all=True, append_images=pictures[1:])
@@ -94,7 +89,7 @@ def test_an_animation_is_its_first_picture(tmp_path: Path, suffix: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_large_photo_is_much_like_itself_decoded_whole(tmp_path: Path) -> None:
+def test_a_large_photo_is_much_like_itself_decoded_whole(tmp_path):
     rng = np.random.default_rng(0)
     small = Image.fromarray(rng.integers(0, 255, (12, 16, 3), dtype=np.uint8))
     large = small.resize((1600, 1200), Image.Resampling.BICUBIC)
@@ -107,7 +102,7 @@ def test_a_large_photo_is_much_like_itself_decoded_whole(tmp_path: Path) -> None
     assert np.abs(read[0] - read[1]).mean() < 2
 
 
-def test_files_with_the_same_bytes_have_the_same_digest(tmp_path: Path) -> None:
+def test_files_with_the_same_bytes_have_the_same_digest(tmp_path):
     for name, grey in (("a", 1), ("b", 1), ("c", 2)):
         Image.new("L", (8, 8), grey).save(tmp_path / f"{name}.png")
     a, b, c = (read_image(Rules(), tmp_path / f"{name}.png", GREY).digest for name in "abc")

@@ -1,16 +1,14 @@
 """What subfolders mean, and what is said of the rest."""
 
-from pathlib import Path
-
 import pytest
 
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.sources import with_classes
-from p2pgan.data.images.tree import ImageTree, images_below
+from p2pgan.data.images.tree import images_below
 from p2pgan.errors import DataError
 
 
-def tree(root: Path, *files: str, **rules) -> ImageTree:
+def tree(root, *files, **rules):
     for file in files:
         path = root / file
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -18,41 +16,41 @@ def tree(root: Path, *files: str, **rules) -> ImageTree:
     return images_below(Rules(**rules), root)
 
 
-def classified(tree: ImageTree, agreed: tuple[str, ...] = ()) -> ImageTree:
+def classified(tree, agreed=()):
     return with_classes(tree, agreed, [])
 
 
-def classes(tree: ImageTree) -> dict[str, str]:
+def classes(tree):
     return {"/".join(file.inside): file.label for file in tree.files}
 
 
-def complaint(root: Path, *files: str, agreed: tuple[str, ...] = ()) -> str:
+def complaint(root, *files, agreed=()):
     with pytest.raises(DataError) as caught:
         classified(tree(root, *files), agreed)
     return str(caught.value)
 
 
-def test_the_topmost_folders_are_classes_however_deep_the_images_lie(tmp_path: Path) -> None:
+def test_the_topmost_folders_are_classes_however_deep_the_images_lie(tmp_path):
     found = classified(tree(tmp_path, "covid/p1/0.png", "covid/p2/a/0.png", "normal/0.png"))
     assert found.names == ("covid", "normal")
     assert [file.others for file in found.files] == [("p1",), ("p2", "a"), ()]
 
 
-def test_classes_are_in_natural_order(tmp_path: Path) -> None:
+def test_classes_are_in_natural_order(tmp_path):
     assert classified(tree(tmp_path, "c10/0.png", "c2/0.png")).names == ("c2", "c10")
 
 
-def test_train_and_val_are_parts(tmp_path: Path) -> None:
+def test_train_and_val_are_parts(tmp_path):
     found = classified(tree(tmp_path, "train/cat/0.png", "val/cat/0.png", "val/dog/0.png"))
     assert found.names == ("cat", "dog")
     assert [file.is_test for file in found.files] == [False, True, True]
 
 
-def test_a_train_among_vehicles_is_a_class(tmp_path: Path) -> None:
+def test_a_train_among_vehicles_is_a_class(tmp_path):
     assert classified(tree(tmp_path, "car/0.png", "train/0.png")).names == ("car", "train")
 
 
-def test_agreed_names_are_found_at_any_depth(tmp_path: Path) -> None:
+def test_agreed_names_are_found_at_any_depth(tmp_path):
     files = ("p1/covid/0.png", "p1/normal/0.png", "2021/normal/p2/0.png", "test/0.png")
     found = classified(tree(tmp_path, *files), ("normal", "covid", "test"))
     assert classes(found) == {file: file.split("/")[-2] for file in files} | {
@@ -61,21 +59,19 @@ def test_agreed_names_are_found_at_any_depth(tmp_path: Path) -> None:
     assert {file.others for file in found.files} == {("p1",), ("2021", "p2"), ()}
 
 
-def test_accents_may_be_composed_or_not(tmp_path: Path) -> None:
+def test_accents_may_be_composed_or_not(tmp_path):
     found = classified(tree(tmp_path, "Fie\u0300vre/0.png"), ("Fi\u00e8vre",))
     assert found.names == ("Fi\u00e8vre",)
 
 
 @pytest.mark.parametrize("name", ["Covid", "co vid", "CÓVID", "co-vid"])
-def test_a_class_that_differs_by_its_writing_is_told_which_is_meant(
-    tmp_path: Path, name: str
-) -> None:
+def test_a_class_that_differs_by_its_writing_is_told_which_is_meant(tmp_path, name):
     told = complaint(tmp_path, f"{name}/0.png", agreed=("covid", "normal"))
     assert f"got `{name}`" in told
     assert "`covid`?" in told
 
 
-def test_a_class_that_nobody_has_named_is_an_error(tmp_path: Path) -> None:
+def test_a_class_that_nobody_has_named_is_an_error(tmp_path):
     told = complaint(tmp_path, "covid/0.png", "unclear/p1/0.png", agreed=("covid", "normal"))
     assert f"at {tmp_path / 'unclear'}" in told
     assert "`0.png`" in complaint(tmp_path, "0.png", agreed=("covid",))
@@ -89,19 +85,17 @@ def test_a_class_that_nobody_has_named_is_an_error(tmp_path: Path) -> None:
         (("Cat/0.png", "cat/0.png"), ("`Cat`", "`cat`")),
     ],
 )
-def test_what_can_be_meant_in_two_ways_names_the_folders(
-    tmp_path: Path, files: tuple[str, ...], named: tuple[str, ...]
-) -> None:
+def test_what_can_be_meant_in_two_ways_names_the_folders(tmp_path, files, named):
     told = complaint(tmp_path, *files)
     assert all(name in told for name in named)
 
 
-def test_an_image_of_two_classes_is_refused(tmp_path: Path) -> None:
+def test_an_image_of_two_classes_is_refused(tmp_path):
     told = complaint(tmp_path, "covid/normal/0.png", agreed=("covid", "normal"))
     assert "`covid` and `normal`" in told
 
 
-def test_other_files_are_counted(tmp_path: Path) -> None:
+def test_other_files_are_counted(tmp_path):
     found = tree(
         tmp_path, "0.png", "a.txt", "b.txt", "x/IM0.dcm", ".hidden/0.png", "__MACOSX/0.png"
     )
@@ -110,7 +104,7 @@ def test_other_files_are_counted(tmp_path: Path) -> None:
     assert "2 .txt" in found.passed_over_text
 
 
-def test_a_folder_that_links_to_itself_is_read_once(tmp_path: Path) -> None:
+def test_a_folder_that_links_to_itself_is_read_once(tmp_path):
     (tmp_path / "again").symlink_to(tmp_path, target_is_directory=True)
     assert classes(tree(tmp_path, "0.png")) == {"0.png": ""}
 
@@ -118,20 +112,20 @@ def test_a_folder_that_links_to_itself_is_read_once(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "hint"), [("x.rar", "unpack it first"), ("x.png", "give the folder")]
 )
-def test_a_file_is_no_folder(tmp_path: Path, name: str, hint: str) -> None:
+def test_a_file_is_no_folder(tmp_path, name, hint):
     (tmp_path / name).touch()
     with pytest.raises(DataError, match=hint):
         images_below(Rules(), tmp_path / name)
 
 
 @pytest.mark.parametrize("parts", ["seg_train seg_test", "train2017 val2017", "train eval"])
-def test_parts_under_other_names(tmp_path: Path, parts: str) -> None:
+def test_parts_under_other_names(tmp_path, parts):
     found = classified(tree(tmp_path, *(f"{part}/cat/0.png" for part in parts.split())))
     assert found.names == ("cat",)
     assert [file.inside[0] for file in found.files if file.is_test] == parts.split()[1:]
 
 
-def test_thumbnails_and_deleted_images_are_no_data(tmp_path: Path) -> None:
+def test_thumbnails_and_deleted_images_are_no_data(tmp_path):
     found = tree(tmp_path, "cat/0.png", "cat/@eaDir/0.png/small.jpg", "$RECYCLE.BIN/1.png")
     assert classes(classified(found)) == {"cat/0.png": "cat"}
 
@@ -182,6 +176,6 @@ def test_declared_masks_are_left_out_unless_they_are_kept(tmp_path, keep_masks):
     assert (len(found.files), len(found.masks)) == ((2, 0) if keep_masks else (1, 1))
 
 
-def test_a_chain_of_single_folders_is_no_class(tmp_path: Path) -> None:
+def test_a_chain_of_single_folders_is_no_class(tmp_path):
     found = classified(tree(tmp_path, "me/pets/cat/0.png", "me/pets/dog/0.png"))
     assert found.names == ("cat", "dog")

@@ -5,7 +5,6 @@ import pytest
 import torch
 from hypothesis import given
 from hypothesis import strategies as st
-from torch import Tensor
 
 from p2pgan.gan.scoring import quality as manifold
 from p2pgan.gan.scoring.quality import NEIGHBORS, Manifold, precision_recall
@@ -13,20 +12,20 @@ from p2pgan.gan.scoring.quality import NEIGHBORS, Manifold, precision_recall
 seeds = st.integers(0, 2**32 - 1)
 
 
-def vectors(seed: int, count: int, features: int = 3, shift: float = 0.0) -> Tensor:
+def vectors(seed, count, features=3, shift=0.0):
     return torch.from_numpy(np.random.default_rng(seed).normal(shift, size=(count, features)))
 
 
-def distance(a: Tensor, b: Tensor) -> float:
+def distance(a, b):
     return float((a - b).square().sum().sqrt())
 
 
-def radius_by_loops(centers: Tensor, index: int) -> float:
+def radius_by_loops(centers, index):
     others = [distance(centers[index], other) for i, other in enumerate(centers) if i != index]
     return sorted(others)[NEIGHBORS - 1]
 
 
-def share_by_loops(points: Tensor, centers: Tensor) -> float:
+def share_by_loops(points, centers):
     """As the paper prints it: one comparison of two distances at a time."""
     radii = [radius_by_loops(centers, index) for index in range(len(centers))]
     within = [

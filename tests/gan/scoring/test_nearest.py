@@ -5,14 +5,13 @@ import pytest
 import torch
 from hypothesis import given
 from hypothesis import strategies as st
-from torch import Tensor
 
 from p2pgan.gan.scoring.quality import nearest_neighbors
 
 CPU = torch.device("cpu")
 
 
-def pictures(seed: int, count: int) -> Tensor:
+def pictures(seed, count):
     """Images as data sets hold them: bytes as floats in [-1, 1]."""
     pixels = np.random.default_rng(seed).integers(0, 256, (count, 2, 3, 3))
     return torch.from_numpy((pixels / 127.5 - 1).astype(np.float32))

@@ -2,14 +2,12 @@
 
 import dataclasses
 import math
-from collections.abc import Iterable
 
 import numpy as np
 import pytest
 import torch
 from hypothesis import given
 from hypothesis import strategies as st
-from torch import Tensor
 
 from p2pgan.data.datasets import load
 from p2pgan.errors import ConfigError
@@ -23,7 +21,7 @@ from p2pgan.gan.scoring.quality import (
     class_histogram,
     classes_seen,
 )
-from p2pgan.gan.scoring.scorer import Scorer, load_scorer
+from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import reference, score
 from p2pgan.gan.scoring.search import Search
 from p2pgan.pixels import to_float
@@ -154,14 +152,14 @@ def test_one_image_is_too_few(yardstick, train):
 
 def test_real_images_are_looked_at_once(yardstick, train):
     """Of a hundred nodes each is held against the same test images: their features are kept."""
-    looked: list[int] = []
+    looked = []
 
     class Counting(torch.nn.Module):
-        def forward(self, images: Tensor) -> tuple[Tensor, Tensor]:
+        def forward(self, images):
             looked.append(len(images))
             return yardstick.scorer.network(images)  # type: ignore[no-any-return]
 
-    scorer: Scorer = dataclasses.replace(yardstick.scorer, network=Counting())
+    scorer = dataclasses.replace(yardstick.scorer, network=Counting())
     counted = dataclasses.replace(yardstick, scorer=scorer)
     for _ in range(3):
         counted.quality(train[:20])
@@ -189,7 +187,7 @@ def test_numbers_in_a_row_and_back(figures, count, shares):
     assert isinstance(again.samples, int)
 
 
-def one_hot(classes: Iterable[int]) -> Tensor:
+def one_hot(classes):
     return torch.eye(4)[list(classes)]
 
 
@@ -227,12 +225,12 @@ def test_the_divergence_knows_its_extremes():
     assert class_divergence(one, one) == 0
 
 
-def images(count: int, seed: int) -> Tensor:
+def images(count, seed):
     values = np.random.default_rng(seed).uniform(-1, 1, (count, 1, 12, 12))
     return torch.from_numpy(values).float()
 
 
-def copies(generated: Tensor, tests: Tensor, training: Tensor) -> Copies:
+def copies(generated, tests, training):
     ratios = [Search([training]).matches([each]).ratios_K for each in (generated, tests)]
     return Copies.by_ratios(*ratios, len(training))
 

@@ -3,14 +3,12 @@ are told."""
 
 import hashlib
 import sys
-from collections.abc import Mapping
 from dataclasses import replace
 
 import numpy as np
 import pytest
 import torch
 from safetensors.torch import save_file
-from torch import Tensor
 from torch.nn import functional
 
 from p2pgan.errors import CheckpointError, ConfigError
@@ -19,12 +17,12 @@ from p2pgan.gan.scoring.resnet import HubFile, fetched
 from p2pgan.gan.scoring.scorer import load_scorer
 
 
-def drawn_weights() -> dict[str, Tensor]:
+def drawn_weights():
     """A ResNet-18's, by timm's names, down to the layers that nobody needs."""
     rng = np.random.default_rng(0)
-    tensors: dict[str, Tensor] = {"fc.weight": torch.zeros(1000, 512)}
+    tensors = {"fc.weight": torch.zeros(1000, 512)}
 
-    def add(convolution: str, norm: str, outputs: int, inputs: int, side: int) -> None:
+    def add(convolution, norm, outputs, inputs, side):
         shape = (outputs, inputs, side, side)
         weight = rng.normal(size=shape) * (2 / (inputs * side**2)) ** 0.5
         tensors[f"{convolution}.weight"] = torch.from_numpy(weight).float()
@@ -45,10 +43,10 @@ def drawn_weights() -> dict[str, Tensor]:
     return tensors
 
 
-def plainly(tensors: Mapping[str, Tensor], images: Tensor) -> Tensor:
+def plainly(tensors, images):
     """The means of the third stage's maps, layer by layer in float64."""
 
-    def layer(maps: Tensor, convolution: str, norm: str, stride: int = 1) -> Tensor:
+    def layer(maps, convolution, norm, stride=1):
         weight = tensors[f"{convolution}.weight"].double()
         maps = functional.conv2d(maps, weight, stride=stride, padding=weight.shape[-1] // 2)
         scale, shift, mean, variance = (

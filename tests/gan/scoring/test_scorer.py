@@ -17,7 +17,6 @@ import torch
 from safetensors.torch import load, save
 
 from p2pgan.config.scorers import SCORERS, TRAINED
-from p2pgan.data.datasets import Dataset
 from p2pgan.data.datasets import load as load_dataset
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.scoring.scorer import (
@@ -34,7 +33,7 @@ BARS = {"digits": 0.98, "mnist": 0.992, "cifar10": 0.80}
 """The least accuracy on test images; CIFAR-10's network is small and saw 20,000 images."""
 
 
-def real(name: str) -> Dataset:
+def real(name):
     data_dir = Path(os.environ.get("P2PGAN_DATA_DIR", "/nonexistent"))
     folder = {"mnist": "mnist", "cifar10": "cifar-10-batches-bin"}.get(name)
     if folder is not None and not (data_dir / folder).is_dir():
@@ -42,7 +41,7 @@ def real(name: str) -> Dataset:
     return load_dataset(name, data_dir)
 
 
-def accuracy(name: str, images: np.ndarray, labels: np.ndarray) -> float:
+def accuracy(name, images, labels):
     scorer = load_scorer(name)
     guesses = [scorer(part)[0].argmax(dim=1) for part in torch.split(torch.from_numpy(images), 500)]
     return float((torch.cat(guesses).numpy() == labels).mean())
@@ -50,7 +49,7 @@ def accuracy(name: str, images: np.ndarray, labels: np.ndarray) -> float:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["digits", "cifar10", "mnist"])
-def test_the_card_tells_the_truth_about_the_test_images(name: str) -> None:
+def test_the_card_tells_the_truth_about_the_test_images(name):
     dataset = real(name)
     card = read_card(SHIPPED / f"{name}.json")
     if len(dataset.test_labels) != card.test_images:
@@ -60,7 +59,7 @@ def test_the_card_tells_the_truth_about_the_test_images(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", sorted(ARCHITECTURES))
-def test_the_card_is_above_the_bar_and_of_this_architecture(name: str) -> None:
+def test_the_card_is_above_the_bar_and_of_this_architecture(name):
     card = read_card(SHIPPED / f"{name}.json")
     assert card.dataset == name
     assert card.test_accuracy >= BARS[name]
@@ -70,17 +69,17 @@ def test_the_card_is_above_the_bar_and_of_this_architecture(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", sorted(ARCHITECTURES))
-def test_weights_are_under_two_megabytes(name: str) -> None:
+def test_weights_are_under_two_megabytes(name):
     assert (SHIPPED / f"{name}.safetensors").stat().st_size < 2_000_000
 
 
-def test_nothing_but_weights_and_cards_is_shipped() -> None:
+def test_nothing_but_weights_and_cards_is_shipped():
     names = {f"{name}.{suffix}" for name in ARCHITECTURES for suffix in ("json", "safetensors")}
     assert {path.name for path in SHIPPED.iterdir()} == names
 
 
 @pytest.mark.parametrize("name", sorted(ARCHITECTURES))
-def test_probabilities_and_features_have_their_shapes(name: str) -> None:
+def test_probabilities_and_features_have_their_shapes(name):
     scorer = load_scorer(name)
     assert scorer.image_shape is not None
     rng = np.random.default_rng(0)
@@ -94,7 +93,7 @@ def test_probabilities_and_features_have_their_shapes(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", sorted(ARCHITECTURES))
-def test_a_scorer_computes_what_its_stored_layers_say(name: str) -> None:
+def test_a_scorer_computes_what_its_stored_layers_say(name):
     """Folding batch norm away is for speed only."""
     plain = Classifier(ARCHITECTURES[name])
     stored = load((SHIPPED / f"{name}.safetensors").read_bytes())
@@ -108,7 +107,7 @@ def test_a_scorer_computes_what_its_stored_layers_say(name: str) -> None:
     assert torch.allclose(got_probabilities, torch.softmax(logits, 1), atol=1e-5)
 
 
-def test_an_images_score_does_not_depend_on_its_batch() -> None:
+def test_an_images_score_does_not_depend_on_its_batch():
     """A scorer left in training mode would look at the other images."""
     scorer = load_scorer("digits")
     images = torch.from_numpy(to_float(real("digits").test_images[:16]))
@@ -117,7 +116,7 @@ def test_an_images_score_does_not_depend_on_its_batch() -> None:
     assert torch.allclose(together, alone, atol=1e-6)
 
 
-def test_what_the_classifier_computes_is_what_its_layers_say() -> None:
+def test_what_the_classifier_computes_is_what_its_layers_say():
     """Against the layers applied one by one, in float64."""
     network = Classifier(ARCHITECTURES["digits"]).double().eval()
     images = torch.from_numpy(np.random.default_rng(0).normal(size=(3, 1, 8, 8)))
@@ -140,19 +139,19 @@ def test_what_the_classifier_computes_is_what_its_layers_say() -> None:
     assert torch.allclose(got_logits, logits)
 
 
-def test_images_of_another_shape_are_refused() -> None:
+def test_images_of_another_shape_are_refused():
     with pytest.raises(ConfigError, match=r"images of shape \(1, 8, 8\), got shape \(1, 28, 28\)"):
         load_scorer("digits")(torch.zeros(2, 1, 28, 28))
 
 
-def test_names_are_known_and_others_get_the_nearest() -> None:
+def test_names_are_known_and_others_get_the_nearest():
     assert (*TRAINED, "inception", "random", "resnet18", "dinov2", "efficientnet") == SCORERS
     assert tuple(ARCHITECTURES) == TRAINED
     with pytest.raises(ConfigError, match="did you mean `mnist`"):
         load_scorer("mnst")
 
 
-def test_inception_without_its_extra_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_inception_without_its_extra_says_how_to_get_it(monkeypatch):
     monkeypatch.setitem(sys.modules, "torch_fidelity", None)
     with pytest.raises(ConfigError) as caught:
         load_scorer("inception")
@@ -160,10 +159,8 @@ def test_inception_without_its_extra_says_how_to_get_it(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("error", [URLError("no name"), RuntimeError("invalid hash value")])
-def test_inception_without_its_weights_is_no_traceback(
-    monkeypatch: pytest.MonkeyPatch, error: Exception
-) -> None:
-    def fail(*asked: object) -> None:
+def test_inception_without_its_weights_is_no_traceback(monkeypatch, error):
+    def fail(*asked):
         raise error
 
     module = types.ModuleType("torch_fidelity.feature_extractor_inceptionv3")
@@ -174,9 +171,7 @@ def test_inception_without_its_weights_is_no_traceback(
         load_scorer("inception")
 
 
-def test_a_torchvision_for_another_torch_is_no_traceback(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_a_torchvision_for_another_torch_is_no_traceback(monkeypatch, tmp_path):
     (tmp_path / "torch_fidelity.py").write_text("raise RuntimeError('no operator nms')")
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.delitem(sys.modules, "torch_fidelity", raising=False)
@@ -187,18 +182,18 @@ def test_a_torchvision_for_another_torch_is_no_traceback(
 class FakeExtractor(torch.nn.Module):
     """Stands for Inception: gives back what it was fed."""
 
-    def __init__(self, name: str, features_list: list[str]) -> None:
+    def __init__(self, name, features_list):
         super().__init__()
         self.wanted = features_list
 
-    def forward(self, images: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    def forward(self, images):
         assert images.dtype == torch.uint8
         assert self.wanted == ["2048", "logits_unbiased"]
         pixels = images.float().flatten(1)
         return pixels, torch.zeros(len(images), 1008)
 
 
-def test_inception_is_fed_bytes_in_three_channels(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_inception_is_fed_bytes_in_three_channels(monkeypatch):
     module = types.ModuleType("torch_fidelity.feature_extractor_inceptionv3")
     module.FeatureExtractorInceptionV3 = FakeExtractor  # type: ignore[attr-defined]
     monkeypatch.setitem(sys.modules, "torch_fidelity", types.ModuleType("torch_fidelity"))
@@ -212,24 +207,24 @@ def test_inception_is_fed_bytes_in_three_channels(monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.fixture
-def copied(tmp_path: Path) -> Path:
+def copied(tmp_path):
     """A folder with the digits scorer, to be damaged."""
     for suffix in ("json", "safetensors"):
         shutil.copy(SHIPPED / f"digits.{suffix}", tmp_path)
     return tmp_path
 
 
-def rewrite_card(folder: Path, **fields: object) -> None:
+def rewrite_card(folder, **fields):
     path = folder / "digits.json"
     path.write_text(json.dumps(json.loads(path.read_text()) | fields))
 
 
-def test_a_folder_of_ones_own_serves_as_well(copied: Path) -> None:
+def test_a_folder_of_ones_own_serves_as_well(copied):
     assert load_scorer("digits", folder=copied).test_accuracy == load_scorer("digits").test_accuracy
 
 
 @pytest.mark.parametrize("damage", ["flipped", "truncated", "empty"])
-def test_changed_weights_are_refused(copied: Path, damage: str) -> None:
+def test_changed_weights_are_refused(copied, damage):
     path = copied / "digits.safetensors"
     raw = bytearray(path.read_bytes())
     raw[5000] ^= 1
@@ -240,7 +235,7 @@ def test_changed_weights_are_refused(copied: Path, damage: str) -> None:
     assert caught.value.at == str(path)
 
 
-def test_weights_that_are_no_safetensors_are_refused(copied: Path) -> None:
+def test_weights_that_are_no_safetensors_are_refused(copied):
     raw = b"not tensors"
     (copied / "digits.safetensors").write_bytes(raw)
     rewrite_card(copied, sha256=hashlib.sha256(raw).hexdigest())
@@ -249,7 +244,7 @@ def test_weights_that_are_no_safetensors_are_refused(copied: Path) -> None:
 
 
 @pytest.mark.parametrize("change", ["renamed", "reshaped"])
-def test_weights_of_another_architecture_are_refused(copied: Path, change: str) -> None:
+def test_weights_of_another_architecture_are_refused(copied, change):
     path = copied / "digits.safetensors"
     tensors = load(path.read_bytes())
     weight = tensors.pop("output.weight")
@@ -264,20 +259,20 @@ def test_weights_of_another_architecture_are_refused(copied: Path, change: str) 
 
 
 @pytest.mark.parametrize("raw", [b"", b"{}", b"[1]", b'{"dataset": 3}'])
-def test_a_damaged_card_is_refused(copied: Path, raw: bytes) -> None:
+def test_a_damaged_card_is_refused(copied, raw):
     (copied / "digits.json").write_bytes(raw)
     with pytest.raises(CheckpointError, match=r"digits.json"):
         load_scorer("digits", folder=copied)
 
 
 @pytest.mark.parametrize("suffix", ["json", "safetensors"])
-def test_a_missing_file_is_refused(copied: Path, suffix: str) -> None:
+def test_a_missing_file_is_refused(copied, suffix):
     (copied / f"digits.{suffix}").unlink()
     with pytest.raises(CheckpointError, match="No such file"):
         load_scorer("digits", folder=copied)
 
 
-def test_cards_survive_the_way_through_json() -> None:
+def test_cards_survive_the_way_through_json():
     card = read_card(SHIPPED / "digits.json")
     assert msgspec.json.decode(msgspec.json.encode(card), type=type(card)) == card
 

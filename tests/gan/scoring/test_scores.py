@@ -8,7 +8,6 @@ import scipy.linalg
 import torch
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from torch import Tensor
 
 from p2pgan.data.datasets import load
 from p2pgan.errors import ConfigError
@@ -32,14 +31,14 @@ from p2pgan.pixels import to_float
 seeds = st.integers(0, 2**32 - 1)
 
 
-def gaussian(seed: int, features: int, rank: int | None = None) -> tuple[Tensor, Tensor]:
+def gaussian(seed, features, rank=None):
     """A mean and a covariance, of full rank unless told otherwise."""
     rng = np.random.default_rng(seed)
     factor = rng.normal(size=(features, rank or features + 3))
     return torch.from_numpy(rng.normal(size=features)), torch.from_numpy(factor @ factor.T)
 
 
-def by_scipy(mean_a: Tensor, cov_a: Tensor, mean_b: Tensor, cov_b: Tensor) -> float:
+def by_scipy(mean_a, cov_a, mean_b, cov_b):
     """The formula as it is printed, with a general matrix root."""
     root = scipy.linalg.sqrtm(cov_a.numpy() @ cov_b.numpy()).real
     trace = float(np.trace(cov_a.numpy() + cov_b.numpy() - 2 * root))
@@ -97,7 +96,7 @@ def test_many_pairs_at_once_are_each_pair_alone():
     assert together.tolist() == pytest.approx([frechet_distance(*pair, *real) for pair in pairs])
 
 
-def mode_score_by_loops(probabilities: list[list[float]]) -> float:
+def mode_score_by_loops(probabilities):
     classes = range(len(probabilities[0]))
     marginal = [sum(row[c] for row in probabilities) / len(probabilities) for c in classes]
     divergences = [
@@ -168,7 +167,7 @@ def test_real_images_score_best(scorer, digits):
     assert noise.ms < others.ms
 
 
-def _noise(count: int) -> np.ndarray:
+def _noise(count):
     return np.random.default_rng(0).uniform(-1, 1, (count, 1, 8, 8)).astype(np.float32)
 
 
@@ -221,13 +220,13 @@ SCALES = 10 * 0.7 ** np.arange(FEATURES)
 """A few strong directions and many weak ones, as features of images have."""
 
 
-def statistics(scales: np.ndarray, seed: int) -> tuple[torch.Tensor, torch.Tensor]:
+def statistics(scales, seed):
     rng = np.random.default_rng(seed)
     found = Reference.of(torch.from_numpy(rng.normal(size=(4000, FEATURES)) * scales))
     return found.mean_F, found.covariance_FF
 
 
-def means(generated: tuple[torch.Tensor, torch.Tensor], noise: Noise) -> tuple[float, float, float]:
+def means(generated, noise):
     """FID without noise; and on average with it, plain and corrected."""
     mean_F, covariance_FF = statistics(SCALES, 0)
     rng = np.random.default_rng(1)
@@ -282,7 +281,7 @@ def test_the_noise_in_a_covariance_does_not_make_a_blurred_generator_look_better
 
 @pytest.mark.parametrize(("noise", "wanted"), [(None, 2 * 9), (Noise(1.0, 0.0), 2 * 8)])
 def test_the_fid_over_all_nodes_is_against_their_statistics_less_their_noise(noise, wanted):
-    def pixels(images: Tensor) -> tuple[Tensor, Tensor]:
+    def pixels(images):
         return torch.ones(len(images), 1), images
 
     images = torch.from_numpy(np.random.default_rng(0).normal(size=(9, 2)))

@@ -26,7 +26,7 @@ from p2pgan.gan.scoring.sums import (
 FEATURES = 7
 
 
-def features_of_nodes(seed: int, sizes: tuple[int, ...], scale: float = 1.0) -> list[torch.Tensor]:
+def features_of_nodes(seed, sizes, scale=1.0):
     """Of images that differ from node to node, none below 0, as after ReLU."""
     rng = np.random.default_rng(seed)
     return [
@@ -37,7 +37,7 @@ def features_of_nodes(seed: int, sizes: tuple[int, ...], scale: float = 1.0) -> 
     ]
 
 
-def total(parts: list[torch.Tensor]) -> Sums:
+def total(parts):
     """As nodes add up what travels: modulo 2⁶⁴."""
     words = [np.frombuffer(Sums.of(part).encode(), "<u8") for part in parts]
     return Sums.decode(np.sum(words, axis=0, dtype=np.uint64).tobytes())
@@ -86,7 +86,7 @@ def test_fewer_images_than_needed_are_told_by_their_products():
     rng = np.random.default_rng(1)
     inside, outside = rng.normal(size=(2, FEATURES))
 
-    def is_told(count: int) -> bool:
+    def is_told(count):
         """Whether the span of the products has the one image and not the other."""
         images = np.vstack([inside, rng.normal(size=(count - 1, FEATURES))])
         products = Sums.of(torch.from_numpy(images)).products_FF.numpy()

@@ -1,8 +1,5 @@
 """FL-GAN's two sides on real networks."""
 
-from pathlib import Path
-from typing import Any
-
 import msgspec
 import numpy as np
 import pytest
@@ -18,7 +15,6 @@ from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.node.saving import Resumption, SealedState
 from p2pgan.node.work.fl_gan import AsyncModelWork, ModelWork, UpdateWork
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.sim.lockstep.fl_gan import Federation
@@ -37,27 +33,27 @@ CONFIG = RunConfig(
 )
 
 
-def experiment_of(tmp_path: Path, **changes: Any) -> LoadedPlan:
+def experiment_of(tmp_path, **changes):
     return prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path)
 
 
-def arrival(peer: str, data: bytes) -> Arrival:
+def arrival(peer, data):
     return Arrival(peer=peer, exchange=f"{peer}.1", nets=NETS, round=1, data=data)
 
 
-def model_of(coordinator: ModelWork) -> bytes:
+def model_of(coordinator):
     snapshot = coordinator.snapshot()
     return b"".join(snapshot[net] for net in NETS)
 
 
-def floats(data: bytes) -> np.ndarray:
+def floats(data):
     return np.frombuffer(data, dtype="<f4")
 
 
 class Team:
     """A coordinator and all workers, without what lies between them."""
 
-    def __init__(self, experiment: LoadedPlan, tmp_path: Path) -> None:
+    def __init__(self, experiment, tmp_path):
         self.plan = experiment
         self.path = tmp_path / "coordinator" / "checkpoint.safetensors"
         self.coordinator = ModelWork(experiment, seat_of("coordinator", self.path))
@@ -66,7 +62,7 @@ class Team:
             for node in experiment.nodes
         }
 
-    def play_round(self, iterations: int = 4) -> Any:
+    def play_round(self, iterations=4):
         model, updates = model_of(self.coordinator), []
         for node, worker in self.workers.items():
             worker.adopt(arrival("coordinator", model))
@@ -80,7 +76,7 @@ class Team:
 @pytest.mark.always
 @pytest.mark.parametrize("send", ["weights", "deltas"])
 @pytest.mark.parametrize("moments", ["stay", "travel", "reset"])
-def test_rounds_are_those_of_lockstep(tmp_path: Path, send: Any, moments: Any) -> None:
+def test_rounds_are_those_of_lockstep(tmp_path, send, moments):
     """Everybody trains and takes the mean, whatever is sent."""
     experiment = experiment_of(
         tmp_path,
@@ -105,9 +101,7 @@ def test_rounds_are_those_of_lockstep(tmp_path: Path, send: Any, moments: Any) -
 @pytest.mark.slow
 @pytest.mark.parametrize("rule", ["median", "krum:0", "geometric-median", "centred-clipping"])
 @pytest.mark.parametrize("send", ["weights", "deltas"])
-def test_rounds_with_robust_rules_are_those_of_lockstep(
-    tmp_path: Path, send: Any, rule: str
-) -> None:
+def test_rounds_with_robust_rules_are_those_of_lockstep(tmp_path, send, rule):
     """Whatever is sent; with momentum, moments that travel, and another rule for the other net."""
     experiment = experiment_of(
         tmp_path,
@@ -133,7 +127,7 @@ def test_rounds_with_robust_rules_are_those_of_lockstep(
 
 
 @pytest.mark.parametrize("send", ["weights", "deltas"])
-def test_a_hostile_worker_sends_poison_whatever_it_is_asked_for(tmp_path: Path, send: Any) -> None:
+def test_a_hostile_worker_sends_poison_whatever_it_is_asked_for(tmp_path, send):
     """The network that the coordinator makes of it is the one with its signs flipped."""
     attack = AttackConfig(kind="sign-flip", members=("1",), nets="D")
     experiment = experiment_of(tmp_path, fl=FederatedConfig(send=send), attack=attack)
@@ -148,7 +142,7 @@ def test_a_hostile_worker_sends_poison_whatever_it_is_asked_for(tmp_path: Path, 
     np.testing.assert_allclose(came[size:], -floats(truth)[size:], atol=1e-6)
 
 
-def test_a_free_rider_sends_back_what_it_got(tmp_path: Path) -> None:
+def test_a_free_rider_sends_back_what_it_got(tmp_path):
     attack = AttackConfig(kind="free-rider", members=("1",))
     experiment = experiment_of(tmp_path, attack=attack)
     team = Team(experiment, tmp_path)
@@ -160,7 +154,7 @@ def test_a_free_rider_sends_back_what_it_got(tmp_path: Path) -> None:
         assert (team.workers[node].pack()[0] == model) == is_same
 
 
-def test_weights_follow_from_the_shards(tmp_path: Path) -> None:
+def test_weights_follow_from_the_shards(tmp_path):
     experiment = experiment_of(tmp_path, partition="quantity:1.0")
     weights = Team(experiment, tmp_path).play_round(1)
     sizes = {node: len(shard) for node, shard in experiment.shards.items()}
@@ -169,7 +163,7 @@ def test_weights_follow_from_the_shards(tmp_path: Path) -> None:
         assert weights[f"{node}.1"] == pytest.approx(sizes[node] / sum(sizes.values()))
 
 
-def test_a_round_that_was_cut_short_does_not_spoil_the_next(tmp_path: Path) -> None:
+def test_a_round_that_was_cut_short_does_not_spoil_the_next(tmp_path):
     """A worker that is late drops what it trained, and takes the newer model."""
     experiment = experiment_of(tmp_path, exchange=ExchangeConfig(moments="reset"))
     team = Team(experiment, tmp_path)
@@ -181,7 +175,7 @@ def test_a_round_that_was_cut_short_does_not_spoil_the_next(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("moments", ["stay", "travel"])
-def test_a_coordinator_goes_on_where_it_was_saved(tmp_path: Path, moments: Any) -> None:
+def test_a_coordinator_goes_on_where_it_was_saved(tmp_path, moments):
     experiment = experiment_of(
         tmp_path, fl=FederatedConfig(momentum=0.5), exchange=ExchangeConfig(moments=moments)
     )
@@ -199,7 +193,7 @@ def test_a_coordinator_goes_on_where_it_was_saved(tmp_path: Path, moments: Any) 
     assert model_of(again) != updates[0].data, "it has momentum"
 
 
-def test_where_nobody_knows_the_shards_workers_say_what_they_have(tmp_path: Path) -> None:
+def test_where_nobody_knows_the_shards_workers_say_what_they_have(tmp_path):
     settings = msgspec.structs.replace(CONFIG, dataset="own", model="mlp-digits")
     experiment = prepare(settings, tmp_path, is_coordinator=True)
     coordinator = ModelWork(experiment, seat_of("coordinator", tmp_path / "model"))
@@ -213,14 +207,14 @@ def test_where_nobody_knows_the_shards_workers_say_what_they_have(tmp_path: Path
     assert weights == pytest.approx({name: count / 101 for name, count in counts.items()})
 
 
-def test_where_all_know_the_shards_a_worker_s_word_counts_nothing(tmp_path: Path) -> None:
+def test_where_all_know_the_shards_a_worker_s_word_counts_nothing(tmp_path):
     coordinator = ModelWork(experiment_of(tmp_path), seat_of("coordinator", tmp_path / "model"))
     model = model_of(coordinator)
     updates = [structs.replace(arrival(peer, model), number=10**9 * int(peer)) for peer in "01"]
     assert list(coordinator.average(updates).values()) == pytest.approx([0.5, 0.5], abs=1e-3)
 
 
-def test_the_coordinator_scores_and_saves_its_own_generator(tmp_path: Path) -> None:
+def test_the_coordinator_scores_and_saves_its_own_generator(tmp_path):
     experiment = experiment_of(tmp_path)
     team = Team(experiment, tmp_path)
     team.play_round()
@@ -232,7 +226,7 @@ def test_the_coordinator_scores_and_saves_its_own_generator(tmp_path: Path) -> N
     assert saved.generator.numpy().tobytes() == team.coordinator.snapshot()["G"]
 
 
-def test_negative_second_moments_of_a_worker_do_no_harm(tmp_path: Path) -> None:
+def test_negative_second_moments_of_a_worker_do_no_harm(tmp_path):
     experiment = experiment_of(tmp_path, exchange=ExchangeConfig(moments="travel"))
     team = Team(experiment, tmp_path)
     hostile = np.full(len(floats(model_of(team.coordinator))), -1.0, dtype="<f4").tobytes()
@@ -257,7 +251,7 @@ def test_a_late_update_adds_its_change_and_sets_nothing_back(tmp_path, send):
     np.testing.assert_allclose(floats(model_of(team.coordinator)), second + change, atol=1e-6)
 
 
-def moved_by(coordinator: ModelWork, *amounts: float) -> np.ndarray:
+def moved_by(coordinator, *amounts):
     """Lets each worker add an amount to all values, and returns the change of the model."""
     before = floats(model_of(coordinator))
     coordinator.average(

@@ -2,8 +2,6 @@
 
 import dataclasses
 from os import urandom
-from pathlib import Path
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -23,7 +21,6 @@ from p2pgan.node.work.fl_gan import (
     ModelWork,
     UpdateWork,
 )
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.types import NETS
@@ -40,30 +37,30 @@ CONFIG = RunConfig(
 )
 
 
-def experiment_of(tmp_path: Path, **fl: Any) -> LoadedPlan:
+def experiment_of(tmp_path, **fl):
     settings = FederatedConfig(secure=True, **fl)
     return prepare(msgspec.structs.replace(CONFIG, fl=settings), tmp_path)
 
 
-def arrival(peer: str, data: bytes, slot: int = 0, round_: int = 1) -> Arrival:
+def arrival(peer, data, slot=0, round_=1):
     return Arrival(
         peer=peer, exchange=f"{peer}.{slot}", nets=NETS, round=round_, data=data, slot=slot
     )
 
 
-def model_of(coordinator: ModelWork) -> bytes:
+def model_of(coordinator):
     snapshot = coordinator.snapshot()
     return b"".join(snapshot[net] for net in NETS)
 
 
-def floats(data: bytes) -> np.ndarray:
+def floats(data):
     return np.frombuffer(data, dtype="<f4")
 
 
 class Team:
     """A coordinator and all workers, without what lies between them."""
 
-    def __init__(self, experiment: LoadedPlan, tmp_path: Path) -> None:
+    def __init__(self, experiment, tmp_path):
         self.plan = experiment
         self.coordinator = MaskedModelWork(experiment, seat_of("coordinator", tmp_path / "c"))
         self.workers = {
@@ -71,20 +68,20 @@ class Team:
             for node in experiment.nodes
         }
 
-    def train(self, iterations: int = 4) -> None:
+    def train(self, iterations=4):
         model = arrival("coordinator", model_of(self.coordinator))
         for worker in self.workers.values():
             worker.adopt(model)
             worker.train(iterations)
 
-    def unmask(self, lost: str = "") -> tuple[Any, list[Arrival]]:
+    def unmask(self, lost=""):
         """All questions of a round; the weights, and the masked updates.
 
         Args:
             lost: the worker that does not answer the second question.
         """
         answers = [arrival(node, worker.pack()[0]) for node, worker in self.workers.items()]
-        updates: list[Arrival] = []
+        updates = []
         for slot in (1, 2, 3):
             told = self.coordinator.relay(answers)
             answers = [
@@ -101,9 +98,7 @@ class Team:
     "fl", [{}, {"send": "deltas"}, {"momentum": 0.5}, {"weighting": "uniform"}], ids=str
 )
 @pytest.mark.parametrize("lost", ["", "2"])
-def test_the_next_model_is_that_of_updates_in_the_open(
-    tmp_path: Path, fl: dict[str, Any], lost: str
-) -> None:
+def test_the_next_model_is_that_of_updates_in_the_open(tmp_path, fl, lost):
     """Up to the rounding of fixed point; and what is sent looks like nothing."""
     experiment = experiment_of(tmp_path, **fl)
     team = Team(experiment, tmp_path)
@@ -123,7 +118,7 @@ def test_the_next_model_is_that_of_updates_in_the_open(
             assert abs(told) < 5 / np.sqrt(len(own))
 
 
-def test_a_worker_whose_networks_have_diverged_says_so_and_nothing_else(tmp_path: Path) -> None:
+def test_a_worker_whose_networks_have_diverged_says_so_and_nothing_else(tmp_path):
     team = Team(experiment_of(tmp_path), tmp_path)
     team.train(1)
     worker = team.workers["0"]
@@ -134,7 +129,7 @@ def test_a_worker_whose_networks_have_diverged_says_so_and_nothing_else(tmp_path
         worker.mask(arrival("coordinator", introduction, 1))
 
 
-def test_what_is_beyond_the_limit_is_clipped_and_counted(tmp_path: Path) -> None:
+def test_what_is_beyond_the_limit_is_clipped_and_counted(tmp_path):
     team = Team(experiment_of(tmp_path, secure_limit=2.0), tmp_path)
     team.train(1)
     for worker in team.workers.values():
@@ -144,7 +139,7 @@ def test_what_is_beyond_the_limit_is_clipped_and_counted(tmp_path: Path) -> None
 
     for worker in team.workers.values():
 
-        def counted(relayed: Arrival, worker: Any = worker) -> Any:
+        def counted(relayed, worker=worker):
             data, clipped = mask(worker, relayed)
             counts.append(clipped)
             return data, clipped
@@ -156,7 +151,7 @@ def test_what_is_beyond_the_limit_is_clipped_and_counted(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("send", ["weights", "deltas"])
-def test_a_mean_that_one_worker_has_spoilt_is_not_taken(tmp_path: Path, send: str) -> None:
+def test_a_mean_that_one_worker_has_spoilt_is_not_taken(tmp_path, send):
     """The round can be played again from the same model."""
     team = Team(experiment_of(tmp_path, send=send), tmp_path)
     team.train(1)
@@ -172,7 +167,7 @@ def test_a_mean_that_one_worker_has_spoilt_is_not_taken(tmp_path: Path, send: st
     assert model_of(team.coordinator) != before
 
 
-def test_a_question_of_another_round_is_not_answered(tmp_path: Path) -> None:
+def test_a_question_of_another_round_is_not_answered(tmp_path):
     team = Team(experiment_of(tmp_path), tmp_path)
     team.train(1)
     told = team.coordinator.relay([arrival(n, w.pack()[0]) for n, w in team.workers.items()])
@@ -180,7 +175,7 @@ def test_a_question_of_another_round_is_not_answered(tmp_path: Path) -> None:
         team.workers["0"].mask(arrival("coordinator", told["0"], 1, round_=2))
 
 
-def test_workers_with_keys_need_those_of_all_others(tmp_path: Path) -> None:
+def test_workers_with_keys_need_those_of_all_others(tmp_path):
     experiment = experiment_of(tmp_path)
     team = Team(experiment, tmp_path)
     secrets = {node: urandom(32) for node in experiment.nodes}
@@ -198,7 +193,7 @@ def test_workers_with_keys_need_those_of_all_others(tmp_path: Path) -> None:
         team.unmask()
 
 
-def test_workers_that_there_are_not_are_refused(tmp_path: Path) -> None:
+def test_workers_that_there_are_not_are_refused(tmp_path):
     """A coordinator can put any number into a roster."""
     circle = MaskingGroup(experiment_of(tmp_path), "run")
     identity = circle.identity(NodeKeys(secret=urandom(32), public_of=lambda node: None))
@@ -209,7 +204,7 @@ def test_workers_that_there_are_not_are_refused(tmp_path: Path) -> None:
         identity.public_of(5)
 
 
-def test_workers_that_were_given_different_models_tell_nothing(tmp_path: Path) -> None:
+def test_workers_that_were_given_different_models_tell_nothing(tmp_path):
     """Else one could be given the model, and the others one that they learn nothing from."""
     team = Team(experiment_of(tmp_path), tmp_path)
     model = arrival("coordinator", model_of(team.coordinator))

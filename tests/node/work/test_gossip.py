@@ -3,8 +3,6 @@
 import dataclasses
 import multiprocessing
 import queue
-from pathlib import Path
-from typing import Any
 
 import msgspec
 import networkx as nx
@@ -26,41 +24,40 @@ from p2pgan.mixing.drift import Tracking
 from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.gossip import CohortWork, own_cohort
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.types import NETS, Net
+from p2pgan.types import NETS
 from tests.node.seats import SEALED, contents, seat_of
 from tests.ports import free_addresses
 from tests.sim.lockstep.untrained import small_plan
 
 
-def daemon_work(experiment: LoadedPlan, node: str, path: Path) -> CohortWork:
+def daemon_work(experiment, node, path):
     return CohortWork(experiment, seat_of(node, path), own_cohort(experiment, node))
 
 
 @pytest.fixture(scope="module")
-def experiment(tmp_path_factory: pytest.TempPathFactory) -> LoadedPlan:
+def experiment(tmp_path_factory):
     config = RunConfig(nodes=3, iterations=10, device="cpu", score=ScoreConfig(samples=50))
     return prepare(config, tmp_path_factory.mktemp("data"))
 
 
 @pytest.fixture
-def work(experiment: LoadedPlan, tmp_path: Path) -> CohortWork:
+def work(experiment, tmp_path):
     return daemon_work(experiment, "1", tmp_path / "checkpoint.safetensors")
 
 
-def numbers(work: CohortWork, net: Net) -> np.ndarray:
+def numbers(work, net):
     return np.frombuffer(work.snapshot()[net], dtype="<f4")
 
 
-def arrival(exchange: str, nets: tuple[Net, ...], *parts: np.ndarray) -> Arrival:
+def arrival(exchange, nets, *parts):
     data = b"".join(part.astype("<f4").tobytes() for part in parts)
     return Arrival(peer="0", exchange=exchange, nets=nets, round=1, data=data)
 
 
-def test_a_snapshot_does_not_move_with_training(work: CohortWork) -> None:
+def test_a_snapshot_does_not_move_with_training(work):
     before = work.snapshot()
     kept = {net: bytes(data) for net, data in before.items()}
     loss_g, loss_d = work.train(3)
@@ -69,7 +66,7 @@ def test_a_snapshot_does_not_move_with_training(work: CohortWork) -> None:
     assert all(work.snapshot()[net] != before[net] for net in NETS)
 
 
-def test_mixing_is_the_uniform_mean_of_own_and_arrivals(work: CohortWork) -> None:
+def test_mixing_is_the_uniform_mean_of_own_and_arrivals(work):
     own = {net: numbers(work, net).astype(np.float64) for net in NETS}
     rng = np.random.default_rng(0)
     others = [{net: rng.normal(size=own[net].size).astype("<f4") for net in NETS} for _ in "ab"]
@@ -81,9 +78,7 @@ def test_mixing_is_the_uniform_mean_of_own_and_arrivals(work: CohortWork) -> Non
         np.testing.assert_allclose(numbers(work, net), mean, rtol=1e-5, atol=1e-6)
 
 
-def test_a_pair_is_judged_on_the_own_shard_and_changes_nothing(
-    work: CohortWork, experiment: LoadedPlan
-) -> None:
+def test_a_pair_is_judged_on_the_own_shard_and_changes_nothing(work, experiment):
     own = {net: numbers(work, net).copy() for net in NETS}
     pair = {net: 0.5 * own[net] for net in NETS}
     score = work.judge(arrival("x", NETS, pair["G"], pair["D"]))
@@ -91,7 +86,7 @@ def test_a_pair_is_judged_on_the_own_shard_and_changes_nothing(
     assert all((numbers(work, net) == own[net]).all() for net in NETS)
 
 
-def test_an_adopted_pair_is_the_other_s_to_the_bit(work: CohortWork) -> None:
+def test_an_adopted_pair_is_the_other_s_to_the_bit(work):
     pair = {net: 1.1 * numbers(work, net) for net in NETS}
     work.adopt(arrival("x", NETS, pair["G"], pair["D"]))
     for net in NETS:
@@ -100,7 +95,7 @@ def test_an_adopted_pair_is_the_other_s_to_the_bit(work: CohortWork) -> None:
     assert work.snapshot()["G"] != pair["G"].tobytes()
 
 
-def test_groups_mix_each_its_own_network(work: CohortWork) -> None:
+def test_groups_mix_each_its_own_network(work):
     own = {net: numbers(work, net).copy() for net in NETS}
     zeros = {net: np.zeros_like(own[net]) for net in NETS}
     arrivals = (
@@ -114,7 +109,7 @@ def test_groups_mix_each_its_own_network(work: CohortWork) -> None:
     np.testing.assert_allclose(numbers(work, "G"), own["G"] / 2, rtol=1e-5)
 
 
-def test_what_changes_places_replaces_and_the_rest_is_averaged(work: CohortWork) -> None:
+def test_what_changes_places_replaces_and_the_rest_is_averaged(work):
     """In one mixture; a discriminator that comes back is taken from those that were kept."""
     own = {net: numbers(work, net).astype(np.float64) for net in NETS}
     ones = {net: np.ones(own[net].size) for net in NETS}
@@ -129,7 +124,7 @@ def test_what_changes_places_replaces_and_the_rest_is_averaged(work: CohortWork)
     np.testing.assert_array_equal(numbers(work, "D"), own["D"].astype("<f4"))
 
 
-def test_training_goes_on_after_mixing(work: CohortWork) -> None:
+def test_training_goes_on_after_mixing(work):
     """The networks compute with views into the mixed vector, which therefore must stay in place."""
     work.train(1)
     zeros = {net: np.zeros_like(numbers(work, net)) for net in NETS}
@@ -140,7 +135,7 @@ def test_training_goes_on_after_mixing(work: CohortWork) -> None:
     assert np.abs(numbers(work, "G")).max() > 1e-5
 
 
-def test_a_discriminator_is_tried_as_in_lockstep(experiment: LoadedPlan, tmp_path: Path) -> None:
+def test_a_discriminator_is_tried_as_in_lockstep(experiment, tmp_path):
     """Where somebody asks for it."""
     work = daemon_work(experiment, "1", tmp_path / "a")
     assert work.score().recognition is None
@@ -156,7 +151,7 @@ def test_a_discriminator_is_tried_as_in_lockstep(experiment: LoadedPlan, tmp_pat
     assert found.classes == asked.scoring.recognition(vectors["G"], vectors["D"], "1")
 
 
-def test_scores_and_checkpoint(work: CohortWork, experiment: LoadedPlan) -> None:
+def test_scores_and_checkpoint(work, experiment):
     work.train(2)
     scores = work.score()
     assert scores.samples == 50
@@ -171,9 +166,7 @@ def test_scores_and_checkpoint(work: CohortWork, experiment: LoadedPlan) -> None
 @pytest.mark.sampled
 @pytest.mark.parametrize(("ema", "tracking"), [(0.0, False), (0.9, False), (0.9, True)])
 @pytest.mark.parametrize("moments", ["stay", "travel"])
-def test_a_node_goes_on_from_its_checkpoint(
-    tmp_path: Path, moments: Any, ema: float, tracking: bool
-) -> None:
+def test_a_node_goes_on_from_its_checkpoint(tmp_path, moments, ema, tracking):
     """To the bit: networks, running mean, optimisers, corrections, and whatever it draws from."""
     experiment = exchanging(moments, tmp_path)
     train = TrainConfig(ema=ema, loss="wgan-gp", tracking=tracking, proximal=0.1 * tracking)
@@ -199,7 +192,7 @@ def test_a_node_goes_on_from_its_checkpoint(
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-samples"])
-def test_generated_images_go_on_as_well(tmp_path: Path, algorithm: str) -> None:
+def test_generated_images_go_on_as_well(tmp_path, algorithm):
     """Those that a node was sent, or has made for itself; also amid a round."""
     replay = ReplayConfig(share=0.5, images=20, alone=0.2)
     config = RunConfig(
@@ -223,7 +216,7 @@ def test_generated_images_go_on_as_well(tmp_path: Path, algorithm: str) -> None:
     assert again.images() == work.images()
 
 
-def test_whoever_was_there_is_replaced(tmp_path: Path) -> None:
+def test_whoever_was_there_is_replaced(tmp_path):
     """In virtual time the cohort outlives its nodes."""
     experiment = exchanging("stay", tmp_path)
     begun = daemon_work(experiment, "0", tmp_path / "a")
@@ -235,7 +228,7 @@ def test_whoever_was_there_is_replaced(tmp_path: Path) -> None:
     assert contents(work.save(SEALED), experiment.model) == contents(path, experiment.model)
 
 
-def test_what_another_node_remembers_cannot_be_recalled(tmp_path: Path) -> None:
+def test_what_another_node_remembers_cannot_be_recalled(tmp_path):
     experiment = exchanging("stay", tmp_path)
     work = daemon_work(experiment, "0", tmp_path / "a")
     work.train(1)
@@ -248,12 +241,12 @@ def test_what_another_node_remembers_cannot_be_recalled(tmp_path: Path) -> None:
         work.restore(saved.checkpoint, kept)
 
 
-def test_nobody_goes_on_from_what_was_saved_without_a_state(work: CohortWork) -> None:
+def test_nobody_goes_on_from_what_was_saved_without_a_state(work):
     work.train(1)
     assert not load(work.save(), work._plan.model).kept
 
 
-def exchanging(moments: Any, tmp_path: Path) -> LoadedPlan:
+def exchanging(moments, tmp_path):
     """Two nodes, rounds of four iterations."""
     return prepare(
         RunConfig(
@@ -270,7 +263,7 @@ def exchanging(moments: Any, tmp_path: Path) -> LoadedPlan:
 
 @pytest.mark.always
 @pytest.mark.parametrize("moments", ["stay", "reset", "travel"])
-def test_two_daemons_are_two_simulated_nodes(moments: Any, tmp_path: Path) -> None:
+def test_two_daemons_are_two_simulated_nodes(moments, tmp_path):
     """To the bit, however the trainer slices its rounds."""
     experiment = exchanging(moments, tmp_path)
     cohort = experiment.cohort(experiment.nodes)
@@ -293,7 +286,7 @@ def test_two_daemons_are_two_simulated_nodes(moments: Any, tmp_path: Path) -> No
             assert numbers(daemon, net).tobytes() == cohort.exchanged[net][index].numpy().tobytes()
 
 
-def test_a_node_says_after_a_round_whether_it_has_news(tmp_path: Path) -> None:
+def test_a_node_says_after_a_round_whether_it_has_news(tmp_path):
     """As a simulated one does; amid a round, and in a checkpoint, nothing counts as sent."""
     experiment = exchanging("stay", tmp_path)
     work = daemon_work(experiment, "0", tmp_path / "plain")
@@ -319,7 +312,7 @@ def test_a_node_says_after_a_round_whether_it_has_news(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("moments", ["stay", "travel"])
-def test_daemons_correct_their_steps_as_simulated_nodes_do(tmp_path: Path, moments: Any) -> None:
+def test_daemons_correct_their_steps_as_simulated_nodes_do(tmp_path, moments):
     """To the bit, however the trainer slices its rounds."""
     experiment = exchanging(moments, tmp_path)
     train = TrainConfig(tracking=True, proximal=0.1)
@@ -348,10 +341,10 @@ def test_daemons_correct_their_steps_as_simulated_nodes_do(tmp_path: Path, momen
             assert numbers(daemon, net).tobytes() == cohort.exchanged[net][index].numpy().tobytes()
 
 
-def test_a_node_that_hears_from_nobody_starts_adam_again_as_well(tmp_path: Path) -> None:
+def test_a_node_that_hears_from_nobody_starts_adam_again_as_well(tmp_path):
     """Else nodes would differ in more than what they have heard."""
 
-    def ends(moments: Any) -> bytes:
+    def ends(moments):
         work = daemon_work(exchanging(moments, tmp_path), "0", tmp_path / "0")
         work.train(4)
         work.train(4)
@@ -360,7 +353,7 @@ def test_a_node_that_hears_from_nobody_starts_adam_again_as_well(tmp_path: Path)
     assert ends("reset") != ends("stay")
 
 
-def test_second_moments_below_0_do_no_harm(tmp_path: Path) -> None:
+def test_second_moments_below_0_do_no_harm(tmp_path):
     """Adam takes their root. All else of the arrival is taken as it is."""
     experiment = exchanging("travel", tmp_path)
     work = daemon_work(experiment, "0", tmp_path / "0")
@@ -377,7 +370,7 @@ def test_second_moments_below_0_do_no_harm(tmp_path: Path) -> None:
     assert all(np.isfinite(numbers(work, net)).all() for net in NETS)
 
 
-def test_what_is_saved_is_the_networks_alone(tmp_path: Path) -> None:
+def test_what_is_saved_is_the_networks_alone(tmp_path):
     experiment = exchanging("travel", tmp_path)
     work = daemon_work(experiment, "0", tmp_path / "0")
     work.train(1)
@@ -386,9 +379,7 @@ def test_what_is_saved_is_the_networks_alone(tmp_path: Path) -> None:
         assert saved[net].numpy().tobytes() == numbers(work, net)[: len(saved[net])].tobytes()
 
 
-def test_a_running_mean_is_scored_and_saved_and_stays_here(
-    experiment: LoadedPlan, work: CohortWork, tmp_path: Path
-) -> None:
+def test_a_running_mean_is_scored_and_saved_and_stays_here(experiment, work, tmp_path):
     config = msgspec.structs.replace(experiment.config, train=TrainConfig(ema=0.9))
     path = tmp_path / "mean.safetensors"
     other = daemon_work(dataclasses.replace(experiment, config=config), "1", path)
@@ -402,7 +393,7 @@ def test_a_running_mean_is_scored_and_saved_and_stays_here(
     assert load(work.save(), experiment.model).ema is None
 
 
-def test_in_the_last_step_there_is_one_generator(experiment: LoadedPlan, tmp_path: Path) -> None:
+def test_in_the_last_step_there_is_one_generator(experiment, tmp_path):
     """The running mean takes the generator's place, and follows what is adopted or mixed."""
     config = msgspec.structs.replace(
         experiment.config, train=TrainConfig(ema=0.9), final="agree", iterations=4
@@ -426,9 +417,9 @@ def test_in_the_last_step_there_is_one_generator(experiment: LoadedPlan, tmp_pat
 
 @pytest.mark.parametrize("idle_resumes", [0, 1])
 def test_after_the_last_step_a_node_keeps_the_result_and_trains_on_from_before_it(
-    experiment: LoadedPlan, tmp_path: Path, idle_resumes: int
-) -> None:
-    def started(iterations: int, saved: Path | None = None) -> CohortWork:
+    experiment, tmp_path, idle_resumes
+):
+    def started(iterations, saved=None):
         config = msgspec.structs.replace(
             experiment.config, train=TrainConfig(ema=0.9), final="average", iterations=iterations
         )
@@ -451,14 +442,14 @@ def test_after_the_last_step_a_node_keeps_the_result_and_trains_on_from_before_i
     assert work.snapshot() == whole.snapshot()
 
 
-def saved_generators(work: CohortWork, experiment: LoadedPlan) -> int:
+def saved_generators(work, experiment):
     """1 if the generator and its running mean are the same, 2 if they differ."""
     saved = load(work.save(), experiment.model)
     assert saved.ema is not None
     return 1 if torch.equal(saved.ema, saved.vectors["G"]) else 2
 
 
-def test_no_call_trains_past_the_end_of_a_round_that_resets(tmp_path: Path) -> None:
+def test_no_call_trains_past_the_end_of_a_round_that_resets(tmp_path):
     """It would miss the reset."""
     work = daemon_work(exchanging("reset", tmp_path), "0", tmp_path / "0")
     work.train(3)
@@ -468,7 +459,7 @@ def test_no_call_trains_past_the_end_of_a_round_that_resets(tmp_path: Path) -> N
     work.train(4)
 
 
-def test_daemons_that_pair_keep_their_sum_though_both_train(tmp_path: Path) -> None:
+def test_daemons_that_pair_keep_their_sum_though_both_train(tmp_path):
     experiment = exchanging("stay", tmp_path)
     daemons = [daemon_work(experiment, node, tmp_path / node) for node in experiment.nodes]
     for daemon in daemons:
@@ -487,7 +478,7 @@ def test_daemons_that_pair_keep_their_sum_though_both_train(tmp_path: Path) -> N
         np.testing.assert_allclose(after, before[net], rtol=1e-5, atol=1e-6)
 
 
-def test_what_comes_back_is_merged_by_its_weight(work: CohortWork) -> None:
+def test_what_comes_back_is_merged_by_its_weight(work):
     own = {net: numbers(work, net).astype(np.float64) for net in NETS}
     ones = b"".join(np.ones_like(own[net], dtype="<f4").tobytes() for net in NETS)
     returned = Arrival(peer="1", exchange="a.1", nets=NETS, round=1, data=b"")
@@ -497,7 +488,7 @@ def test_what_comes_back_is_merged_by_its_weight(work: CohortWork) -> None:
         np.testing.assert_allclose(numbers(work, net), 0.25 * own[net] + 0.75, rtol=1e-5)
 
 
-def test_a_difference_leaves_no_negative_second_moments(tmp_path: Path) -> None:
+def test_a_difference_leaves_no_negative_second_moments(tmp_path):
     """Half of it may be more than there is; Adam takes the root."""
     experiment = exchanging("travel", tmp_path)
     work = daemon_work(experiment, "0", tmp_path / "0")
@@ -512,7 +503,7 @@ def test_a_difference_leaves_no_negative_second_moments(tmp_path: Path) -> None:
         assert (numbers(work, net)[:size] < 0).any()
 
 
-def test_clipped_gossip_goes_on_from_a_checkpoint_to_the_bit(tmp_path: Path) -> None:
+def test_clipped_gossip_goes_on_from_a_checkpoint_to_the_bit(tmp_path):
     """Amid a round, where it depends on how far the node has moved since it last mixed."""
     robust = RobustConfig(generator="clipped-gossip")
     config = RunConfig(nodes=3, iterations=40, device="cpu", robust=robust)
@@ -592,14 +583,14 @@ def test_a_swap_keeps_a_share_of_the_own_discriminator_unless_it_was_refused(tmp
     assert numbers(work, "D")[0] == pytest.approx(own[0] + share)
 
 
-def test_a_gift_brings_its_iterations_and_restarts_the_moving_average(tmp_path) -> None:
+def test_a_gift_brings_its_iterations_and_restarts_the_moving_average(tmp_path):
     work = daemon_work(small_plan("algorithm=gossip train.ema=0.9 iterations=20"), "1", tmp_path)
     gift = arrival("x", NETS, *(np.full_like(numbers(work, net), 3) for net in NETS))
     work.adopt(msgspec.structs.replace(gift, purpose="gift", number=6))
     assert (work.checkpoint().iterations, work.checkpoint().ema[0]) == (6, 3)
 
 
-def test_a_loss_is_infinite_only_if_the_generator_has_diverged(tmp_path) -> None:
+def test_a_loss_is_infinite_only_if_the_generator_has_diverged(tmp_path):
     work = daemon_work(small_plan("algorithm=gossip"), "1", tmp_path)
     losses = Losses(d=np.array([2.0]), g=np.array([np.inf]))
     np.testing.assert_equal(work.trained(1, losses), (np.nan, 2))

@@ -1,7 +1,6 @@
 """MD-GAN's two sides on real networks."""
 
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -37,18 +36,18 @@ CONFIG = RunConfig(
 SEALED = SealedState(machine=b"where", draws=()).encode()
 
 
-def parties_of(tmp_path: Path, **changes: Any) -> Parties:
+def parties_of(tmp_path, **changes):
     return Parties(prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path))
 
 
-def arrival(data: bytes, slot: int = 0, number: int = 0) -> Arrival:
+def arrival(data, slot=0, number=0):
     return Arrival(peer="x", exchange="x.1", nets=(), round=1, data=data, slot=slot, number=number)
 
 
 class Team:
     """A coordinator and its workers, discriminator i on worker i."""
 
-    def __init__(self, parties: Parties, tmp_path: Path) -> None:
+    def __init__(self, parties, tmp_path):
         self.parties = parties
         self.generator = GeneratorWork(
             parties, seat_of("coordinator", tmp_path / "c" / "checkpoint.safetensors")
@@ -60,7 +59,7 @@ class Team:
         for slot, critic in enumerate(self.critics):
             critic.make(slot)
 
-    def iterate(self, slots: range = range(3)) -> list[tuple[float, float]]:
+    def iterate(self, slots=range(3)):
         payloads, told, losses = self.generator.generate(slots), [], []
         for slot, payload in zip(slots, payloads, strict=True):
             done = self.critics[slot].criticise(arrival(payload, slot))
@@ -70,11 +69,11 @@ class Team:
         return losses
 
     @property
-    def weights(self) -> bytes:
+    def weights(self):
         return self.generator._row_1E[0].numpy().tobytes()
 
 
-def by_hand(parties: Parties, iterations: int) -> torch.Tensor:
+def by_hand(parties, iterations):
     """The generator after so many iterations, out of the functions that both sides are made of."""
     row = parties.generator_row()
     source, nodes = parties.source(row), parties.plan.nodes
@@ -97,7 +96,7 @@ def by_hand(parties: Parties, iterations: int) -> torch.Tensor:
     return row[0]
 
 
-def test_apart_they_compute_what_they_compute_together(tmp_path: Path) -> None:
+def test_apart_they_compute_what_they_compute_together(tmp_path):
     parties = parties_of(tmp_path)
     team = Team(parties, tmp_path)
     for _ in range(5):
@@ -108,7 +107,7 @@ def test_apart_they_compute_what_they_compute_together(tmp_path: Path) -> None:
     np.testing.assert_allclose(apart, by_hand(parties, 5).numpy(), rtol=1e-4, atol=1e-6)
 
 
-def test_workers_that_judge_together_judge_the_same_images(tmp_path: Path) -> None:
+def test_workers_that_judge_together_judge_the_same_images(tmp_path):
     """What comes of it is the gradient of the joint loss in the generator's weights."""
     parties = parties_of(tmp_path, judges=JudgesConfig(rule="odds"), partition="by-class")
     team = Team(parties, tmp_path)
@@ -140,7 +139,7 @@ def test_workers_that_judge_together_judge_the_same_images(tmp_path: Path) -> No
     torch.testing.assert_close(learned_P, gradient_P, rtol=1e-3, atol=1e-6)
 
 
-def test_each_is_sent_the_two_batches_that_are_due_to_it(tmp_path: Path) -> None:
+def test_each_is_sent_the_two_batches_that_are_due_to_it(tmp_path):
     parties = parties_of(tmp_path)
     payloads = Team(parties, tmp_path).generator.generate(range(3))
     half = len(payloads[0]) // 2
@@ -149,7 +148,7 @@ def test_each_is_sent_the_two_batches_that_are_due_to_it(tmp_path: Path) -> None
     assert payloads[1] == payloads[0][half:] + payloads[0][:half]
 
 
-def test_a_discriminator_that_has_moved_goes_on_where_it_was(tmp_path: Path) -> None:
+def test_a_discriminator_that_has_moved_goes_on_where_it_was(tmp_path):
     """With its moments and the number of its steps."""
     here, there = (Team(parties_of(tmp_path), tmp_path) for _ in range(2))
     for team in (here, there):
@@ -161,7 +160,7 @@ def test_a_discriminator_that_has_moved_goes_on_where_it_was(tmp_path: Path) -> 
     assert here.weights == there.weights
 
 
-def test_without_their_moments_discriminators_start_adam_again(tmp_path: Path) -> None:
+def test_without_their_moments_discriminators_start_adam_again(tmp_path):
     parties = parties_of(tmp_path, md=SplitConfig(batches=2, moments="reset"))
     team = Team(parties, tmp_path)
     team.iterate()
@@ -172,7 +171,7 @@ def test_without_their_moments_discriminators_start_adam_again(tmp_path: Path) -
     assert (packed, steps) == (data, 0)
 
 
-def test_feedback_that_makes_no_sense_is_left_out(tmp_path: Path) -> None:
+def test_feedback_that_makes_no_sense_is_left_out(tmp_path):
     parties = parties_of(tmp_path, md=SplitConfig(batches=2, share=0.1))
     whole, spoilt = (Team(parties, tmp_path / name) for name in "ab")
     for team in (whole, spoilt):
@@ -191,7 +190,7 @@ def test_feedback_that_makes_no_sense_is_left_out(tmp_path: Path) -> None:
     assert whole.weights == spoilt.weights
 
 
-def test_without_any_feedback_that_makes_sense_nothing_is_learned(tmp_path: Path) -> None:
+def test_without_any_feedback_that_makes_sense_nothing_is_learned(tmp_path):
     team = Team(parties_of(tmp_path, md=SplitConfig(batches=2, share=0.1)), tmp_path)
     before = team.weights
     team.generator.generate([0])
@@ -200,7 +199,7 @@ def test_without_any_feedback_that_makes_sense_nothing_is_learned(tmp_path: Path
     assert team.weights == before
 
 
-def test_asynchronously_each_is_served_on_its_own(tmp_path: Path) -> None:
+def test_asynchronously_each_is_served_on_its_own(tmp_path):
     """Feedback counts where the generator is by then; the order of arrivals is any."""
     team = Team(parties_of(tmp_path, md=SplitConfig(batches=2, asynchronous=True)), tmp_path)
     payloads = list(team.generator.generate(range(3)))
@@ -212,7 +211,7 @@ def test_asynchronously_each_is_served_on_its_own(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("ema", [0.0, 0.9])
-def test_a_coordinator_goes_on_where_it_was_saved(tmp_path: Path, ema: float) -> None:
+def test_a_coordinator_goes_on_where_it_was_saved(tmp_path, ema):
     """Networks, moments, running mean and latents: the next iterations are the same to the bit."""
     parties = parties_of(tmp_path, train=TrainConfig(ema=ema))
     team = Team(parties, tmp_path)
@@ -231,7 +230,7 @@ def test_a_coordinator_goes_on_where_it_was_saved(tmp_path: Path, ema: float) ->
     assert again._row_1E[0].numpy().tobytes() == team.weights
 
 
-def test_a_worker_saves_its_discriminator_alone(tmp_path: Path) -> None:
+def test_a_worker_saves_its_discriminator_alone(tmp_path):
     parties = parties_of(tmp_path)
     team = Team(parties, tmp_path)
     team.iterate()
@@ -244,7 +243,7 @@ def test_a_worker_saves_its_discriminator_alone(tmp_path: Path) -> None:
         _ = saved.generator
 
 
-def test_an_idle_worker_saves_nothing(tmp_path: Path) -> None:
+def test_an_idle_worker_saves_nothing(tmp_path):
     """And leaves nothing of an earlier start: another worker has that discriminator."""
     path = tmp_path / "checkpoint.safetensors"
     work = CriticWork(parties_of(tmp_path), seat_of("0", path))
@@ -254,7 +253,7 @@ def test_an_idle_worker_saves_nothing(tmp_path: Path) -> None:
     assert not path.exists()
 
 
-def test_the_generator_is_scored_and_saved(tmp_path: Path) -> None:
+def test_the_generator_is_scored_and_saved(tmp_path):
     parties = parties_of(tmp_path)
     team = Team(parties, tmp_path)
     team.iterate()
@@ -264,7 +263,7 @@ def test_the_generator_is_scored_and_saved(tmp_path: Path) -> None:
     assert parties.plan.score(saved.generator, "coordinator").fid == team.generator.score().fid
 
 
-def test_without_test_images_it_saves_pictures_and_scores_nothing(tmp_path: Path) -> None:
+def test_without_test_images_it_saves_pictures_and_scores_nothing(tmp_path):
     settings = msgspec.structs.replace(CONFIG, dataset="own", model="mlp-digits")
     parties = Parties(prepare(settings, tmp_path, is_coordinator=True))
     work = GeneratorWork(parties, seat_of("coordinator", tmp_path / "c" / "checkpoint"))
@@ -274,7 +273,7 @@ def test_without_test_images_it_saves_pictures_and_scores_nothing(tmp_path: Path
     assert Path(done.saved.path).is_file()
 
 
-def test_a_discriminator_more_is_asked_as_the_others(tmp_path: Path) -> None:
+def test_a_discriminator_more_is_asked_as_the_others(tmp_path):
     """A worker has come since."""
     md = SplitConfig(batches=2)
     team = Team(parties_of(tmp_path, md=md, judges=JudgesConfig(rule="odds")), tmp_path)

@@ -6,7 +6,7 @@ from p2pgan.overlay.formats.nodelink import render_cytoscape as render
 from p2pgan.overlay.graph import Overlay
 
 
-def test_elements_have_ids_data_and_places() -> None:
+def test_elements_have_ids_data_and_places():
     graph = nx.Graph([("a", "b", {"sent": 3, "id": "a"})])
     graph.nodes["a"]["position"] = {"x": 1.0, "y": -2.0}
     document = json.loads(render(Overlay("two", graph)))

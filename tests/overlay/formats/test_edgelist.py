@@ -1,5 +1,4 @@
 import io
-from typing import Any
 
 import networkx as nx
 import numpy as np
@@ -11,18 +10,18 @@ from p2pgan.overlay.graph import Overlay, assemble
 from p2pgan.text.decoding import decode
 
 
-def read(text: str | bytes) -> nx.Graph:
+def read(text):
     data = text.encode() if isinstance(text, str) else text
     return assemble(parse(decode(data, "x.edges", OverlayError), "x.edges"), "x.edges")
 
 
-def refused(text: str | bytes) -> OverlayError:
+def refused(text):
     with pytest.raises(OverlayError) as caught:
         read(text)
     return caught.value
 
 
-def test_a_plain_list_is_read_in_order_of_appearance() -> None:
+def test_a_plain_list_is_read_in_order_of_appearance():
     graph = read("# any comment\n\n2 1\n1 0  # and another\r\n\t3 2 \n")
     assert list(graph.nodes) == ["2", "1", "0", "3"]
     assert sorted(map(sorted, graph.edges)) == [["0", "1"], ["1", "2"], ["2", "3"]]
@@ -39,12 +38,12 @@ def test_a_plain_list_is_read_in_order_of_appearance() -> None:
         ("3", {"weight": 3}),
     ],
 )
-def test_attributes_follow_the_ids(rest: str, attributes: dict[str, Any]) -> None:
+def test_attributes_follow_the_ids(rest, attributes):
     assert read(f"a b {rest}").edges["a", "b"] == attributes
 
 
 @pytest.mark.parametrize("data", [True, False])
-def test_what_networkx_writes_is_read(data: bool) -> None:
+def test_what_networkx_writes_is_read(data):
     graph = nx.karate_club_graph()
     written = io.BytesIO()
     nx.write_edgelist(graph, written, data=data)
@@ -53,7 +52,7 @@ def test_what_networkx_writes_is_read(data: bool) -> None:
     assert again.edges["0", "1"] == ({"weight": 4} if data else {})
 
 
-def test_networkx_reads_what_we_write() -> None:
+def test_networkx_reads_what_we_write():
     graph = nx.Graph([("a", "b", {"note": "no. #1\\", "x": 2}), ("b", "c")])
     graph.add_node("lonely", address="tcp://h:1")
     again = nx.read_edgelist(io.BytesIO(render(Overlay("o", graph))))
@@ -61,7 +60,7 @@ def test_networkx_reads_what_we_write() -> None:
     assert again.edges["a", "b"] == {"note": "no. #1\\", "x": 2}
 
 
-def test_what_has_no_place_stands_in_comments() -> None:
+def test_what_has_no_place_stands_in_comments():
     graph = nx.Graph()
     graph.add_nodes_from(["b", "a", "lonely"])
     graph.add_edge("a", "b", latency_ms=20.0)
@@ -97,19 +96,19 @@ def test_what_has_no_place_stands_in_comments() -> None:
         ("# p2pgan node: a {'address': 7}", "an address"),
     ],
 )
-def test_errors_name_the_line(line: str, expected: str) -> None:
+def test_errors_name_the_line(line, expected):
     error = refused(f"x y\n{line}\n")
     assert expected in (error.message or error.expected)
     assert error.at in ("x.edges: line 2", "x.edges: node `a`")
 
 
-def test_files_without_edges_or_text_are_refused() -> None:
+def test_files_without_edges_or_text_are_refused():
     assert "no nodes" in refused("# nothing\n").message
     assert "UTF-8" in str(refused(b"a \x00\x81\n"))
 
 
 @pytest.mark.parametrize("node", ["node 1", "a#b"])
-def test_ids_that_would_be_cut_are_not_written(node: str) -> None:
+def test_ids_that_would_be_cut_are_not_written(node):
     overlay = Overlay("o", nx.Graph([(node, "b")]))
     with pytest.raises(OverlayError, match=f"`{node}`.* - at overlay `o`"):
         render(overlay)

@@ -1,5 +1,4 @@
 import json
-from typing import Any
 
 import networkx as nx
 import pytest
@@ -11,17 +10,17 @@ from p2pgan.overlay.graph import Overlay, assemble
 PAIR = {"nodes": [{"id": "a"}, {"id": "b"}], "edges": [{"source": "a", "target": "b"}]}
 
 
-def refused(tables: object) -> OverlayError:
+def refused(tables):
     with pytest.raises(OverlayError) as caught:
         assemble(parts_of(tables, "x.json"), "x.json")
     return caught.value
 
 
-def edges_of(tables: object) -> list[list[str]]:
+def edges_of(tables):
     return sorted(map(sorted, assemble(parts_of(tables, "x.json"), "x.json").edges))
 
 
-def test_networkx_reads_what_we_write() -> None:
+def test_networkx_reads_what_we_write():
     graph = nx.Graph([("a", "b", {"latency_ms": 2.5})])
     written = json.loads(render(Overlay("pair", graph)))
     again = nx.node_link_graph(written, edges="edges")
@@ -32,7 +31,7 @@ def test_networkx_reads_what_we_write() -> None:
 
 
 @pytest.mark.parametrize("key", ["edges", "links"])
-def test_old_and_new_files_of_networkx_are_read(key: str) -> None:
+def test_old_and_new_files_of_networkx_are_read(key):
     graph = nx.karate_club_graph()
     tables = nx.node_link_data(graph, edges=key)
     again = assemble(parts_of(tables, "x.json"), "x.json")
@@ -40,7 +39,7 @@ def test_old_and_new_files_of_networkx_are_read(key: str) -> None:
     assert again.edges["0", "1"] == {"weight": 4}
 
 
-def test_a_node_or_an_edge_stands_on_each_line() -> None:
+def test_a_node_or_an_edge_stands_on_each_line():
     graph = nx.Graph([("a", "b", {"x": 1})])
     graph.nodes["a"]["label"] = "Zürich"
     assert render(Overlay("pair", graph)).decode() == (
@@ -50,12 +49,12 @@ def test_a_node_or_an_edge_stands_on_each_line() -> None:
     )
 
 
-def test_no_edges_are_still_json() -> None:
+def test_no_edges_are_still_json():
     alone = Overlay("alone", nx.empty_graph(1))
     assert json.loads(render(alone)) == to_node_link(alone)
 
 
-def test_a_directed_file_needs_both_directions() -> None:
+def test_a_directed_file_needs_both_directions():
     back = {"source": "b", "target": "a"}
     assert edges_of({**PAIR, "directed": True, "edges": [*PAIR["edges"], back]}) == [["a", "b"]]
     error = refused({**PAIR, "directed": True})
@@ -85,7 +84,7 @@ def test_a_directed_file_needs_both_directions() -> None:
         ({**PAIR, "nodes": [{"id": "a", "address": "b:1"}]}, "$.nodes[0]", "tcp://HOST:PORT"),
     ],
 )
-def test_errors_name_the_place(tables: Any, place: str, expected: str) -> None:
+def test_errors_name_the_place(tables, place, expected):
     error = refused(tables)
     assert error.at == (f"x.json: {place}" if place else "x.json")
     assert expected in str(error)
@@ -101,14 +100,14 @@ def test_errors_name_the_place(tables: Any, place: str, expected: str) -> None:
         ('{"nodes": [' + "9" * 5000 + "]}", "x.json", "digits"),
     ],
 )
-def test_what_is_no_json_names_the_line(data: str, place: str, got: str) -> None:
+def test_what_is_no_json_names_the_line(data, place, got):
     with pytest.raises(OverlayError) as caught:
         parse(data, "x.json")
     assert caught.value.at == place
     assert got in str(caught.value)
 
 
-def test_infinity_is_refused_where_it_stands() -> None:
+def test_infinity_is_refused_where_it_stands():
     data = '{"nodes": [{"id": "a"}, {"id": "b", "x": Infinity}], "edges": []}'
     with pytest.raises(OverlayError, match=r"`x` = `inf`.*x.json: \$.nodes\[1\]"):
         assemble(parse(data, "x.json"), "x.json")
@@ -139,6 +138,6 @@ def test_a_key_that_comes_twice_loses_nothing_silently(edges_in):
         edges_in('{"nodes": [{"id": 1}], "edges": [1], "edges": []}', ".json")
 
 
-def test_a_comma_after_the_last_item_gets_its_own_hint() -> None:
+def test_a_comma_after_the_last_item_gets_its_own_hint():
     with pytest.raises(OverlayError, match="remove the comma"):
         parse('{"nodes": [{"id": "a"},]}', "x.json")

@@ -1,48 +1,45 @@
 import io
-from collections.abc import Callable
-from typing import Any
 
 import networkx as nx
 import pytest
 
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.formats.markup import parse_gexf, parse_graphml, render_gexf, render_graphml
-from p2pgan.overlay.graph import Overlay, RawGraph, assemble
+from p2pgan.overlay.graph import Overlay, assemble
 from p2pgan.text.decoding import decode
 
 GRAPHML = 'xmlns="http://graphml.graphdrawing.org/xmlns"'
 GEXF = 'xmlns="http://www.gexf.net/1.2draft" version="1.2"'
-Parse = Callable[[str, str], RawGraph]
 both = pytest.mark.parametrize(
     ("parse", "render"), [(parse_graphml, render_graphml), (parse_gexf, render_gexf)]
 )
 
 
-def graphml(body: str, keys: str = "", edgedefault: str = "undirected") -> str:
+def graphml(body, keys="", edgedefault="undirected"):
     return f'<graphml {GRAPHML}>{keys}<graph edgedefault="{edgedefault}">{body}</graph></graphml>'
 
 
-def gexf(nodes: str, edges: str = "", attributes: str = "", kind: str = "undirected") -> str:
+def gexf(nodes, edges="", attributes="", kind="undirected"):
     return (
         f'<gexf {GEXF}><graph defaultedgetype="{kind}">{attributes}'
         f"<nodes>{nodes}</nodes><edges>{edges}</edges></graph></gexf>"
     )
 
 
-def read(parse: Parse, text: str | bytes) -> nx.Graph:
+def read(parse, text):
     text = text if isinstance(text, str) else decode(text, "x.xml", OverlayError)
     return assemble(parse(text, "x.xml"), "x.xml")
 
 
-def refused(parse: Parse, text: str | bytes) -> OverlayError:
+def refused(parse, text):
     with pytest.raises(OverlayError) as caught:
         read(parse, text)
     return caught.value
 
 
 @both
-def test_types_of_attributes_come_back(parse: Parse, render: Callable[[Overlay], bytes]) -> None:
-    attributes: dict[str, Any] = {
+def test_types_of_attributes_come_back(parse, render):
+    attributes = {
         "a": 1,
         "b": 1.0,
         "c": True,
@@ -62,7 +59,7 @@ def test_types_of_attributes_come_back(parse: Parse, render: Callable[[Overlay],
 
 
 @both
-def test_name_and_description_come_back(parse: Parse, render: Callable[[Overlay], bytes]) -> None:
+def test_name_and_description_come_back(parse, render):
     graph = nx.empty_graph(1)
     graph.graph["description"] = "One <lonely> node & nothing else."
     again = read(parse, render(Overlay("alone", graph)))
@@ -71,7 +68,7 @@ def test_name_and_description_come_back(parse: Parse, render: Callable[[Overlay]
 
 
 @both
-def test_none_and_ids_stay_behind(parse: Parse, render: Callable[[Overlay], bytes]) -> None:
+def test_none_and_ids_stay_behind(parse, render):
     graph = nx.Graph([("a", "b", {"x": None, "id": "e7"})])
     graph.nodes["a"]["address"] = None
     again = read(parse, render(Overlay("o", graph)))
@@ -84,9 +81,7 @@ def test_none_and_ids_stay_behind(parse: Parse, render: Callable[[Overlay], byte
     ("value", "expected"),
     [([1, 2], "text, numbers"), ({"x": 1}, "text, numbers"), ("\x01", "XML"), ("a\rb", "XML")],
 )
-def test_what_would_not_come_back_is_not_written(
-    parse: Parse, render: Callable[[Overlay], bytes], value: object, expected: str
-) -> None:
+def test_what_would_not_come_back_is_not_written(parse, render, value, expected):
     del parse
     graph = nx.Graph([("a", "b", {"pos": value})])
     with pytest.raises(OverlayError, match=expected) as caught:
@@ -96,14 +91,14 @@ def test_what_would_not_come_back_is_not_written(
 
 
 @pytest.mark.parametrize("name", ["start", "viz", "pid", "key", "type", "spells"])
-def test_names_that_gexf_keeps_are_not_written(name: str) -> None:
+def test_names_that_gexf_keeps_are_not_written(name):
     overlay = Overlay("o", nx.Graph([("a", "b", {name: 3})]))
     with pytest.raises(OverlayError, match=f"`{name}` = `3`"):
         render_gexf(overlay)
     assert read(parse_graphml, render_graphml(overlay)).edges["a", "b"] == {name: 3}
 
 
-def test_times_and_places_come_back_from_gexf() -> None:
+def test_times_and_places_come_back_from_gexf():
     graph = nx.Graph()
     place = {"position": {"x": 1, "y": 2.5, "z": 0}}
     graph.add_node("a", spells=[[0, 2.5], [3, 4]], fid=[[7, 0, 2], [6.5, 3, 4]], viz=place)
@@ -134,14 +129,14 @@ def test_times_and_places_come_back_from_gexf() -> None:
         ("viz", {"size": 3}),
     ],
 )
-def test_what_is_no_time_or_place_is_not_written(name: str, value: object) -> None:
+def test_what_is_no_time_or_place_is_not_written(name, value):
     graph = nx.Graph()
     graph.add_node("a", **{name: value})
     with pytest.raises(OverlayError, match=f"`{name}`"):
         render_gexf(Overlay("timed", graph))
 
 
-def test_gexf_gives_each_attribute_one_type() -> None:
+def test_gexf_gives_each_attribute_one_type():
     graph = nx.Graph([("a", "b", {"x": 1, "y": 1}), ("b", "c", {"x": 1.5, "y": "two"})])
     graph.edges["a", "b"]["z"] = True
     graph.edges["b", "c"]["z"] = 0.5
@@ -150,11 +145,11 @@ def test_gexf_gives_each_attribute_one_type() -> None:
     assert again.edges["b", "c"] == {"x": 1.5, "y": "two", "z": "0.5"}
 
 
-def test_gexf_is_the_same_on_any_day() -> None:
+def test_gexf_is_the_same_on_any_day():
     assert b"lastmodified" not in render_gexf(Overlay("o", nx.path_graph(2)))
 
 
-def test_gexf_keeps_ids_where_labels_differ() -> None:
+def test_gexf_keeps_ids_where_labels_differ():
     text = gexf(
         '<node id="7" label="Ann"/><node id="8" label="8"/>', '<edge source="7" target="8"/>'
     )
@@ -162,7 +157,7 @@ def test_gexf_keeps_ids_where_labels_differ() -> None:
     assert dict(graph.nodes(data=True)) == {"7": {"label": "Ann"}, "8": {}}
 
 
-def test_graphml_of_networkx_is_read() -> None:
+def test_graphml_of_networkx_is_read():
     written = io.BytesIO()
     nx.write_graphml(nx.les_miserables_graph(), written)
     graph = read(parse_graphml, written.getvalue())
@@ -170,7 +165,7 @@ def test_graphml_of_networkx_is_read() -> None:
     assert graph.edges["Napoleon", "Myriel"] == {"weight": 1}
 
 
-def test_defaults_apply_where_nothing_else_is_said() -> None:
+def test_defaults_apply_where_nothing_else_is_said():
     keys = (
         '<key id="k" for="node" attr.name="site" attr.type="string"><default>here</default></key>'
         '<key id="l" for="edge" attr.name="ms" attr.type="double"><default>2</default></key>'
@@ -183,12 +178,12 @@ def test_defaults_apply_where_nothing_else_is_said() -> None:
     assert graph.edges["a", "b"] == {"ms": 2.0}
 
 
-def test_an_edge_id_is_no_attribute() -> None:
+def test_an_edge_id_is_no_attribute():
     body = '<node id="a"/><node id="b"/><edge id="e0" source="a" target="b"/>'
     assert read(parse_graphml, graphml(body)).edges["a", "b"] == {}
 
 
-def test_a_directed_graph_needs_both_directions() -> None:
+def test_a_directed_graph_needs_both_directions():
     nodes = '<node id="a"/><node id="b"/>'
     there, back = '<edge source="a" target="b"/>', '<edge source="b" target="a"/>'
     both_ways = graphml(nodes + there + back, edgedefault="directed")
@@ -198,7 +193,7 @@ def test_a_directed_graph_needs_both_directions() -> None:
     assert "reverse" in refused(parse_gexf, gexf(nodes, there, kind="directed")).message
 
 
-def test_two_graphs_are_refused() -> None:
+def test_two_graphs_are_refused():
     one = '<graph edgedefault="undirected"><node id="a"/></graph>'
     other = '<graph edgedefault="undirected"><node id="b"/></graph>'
     assert "2 graphs" in str(refused(parse_graphml, f"<graphml {GRAPHML}>{one}{other}</graphml>"))
@@ -207,7 +202,7 @@ def test_two_graphs_are_refused() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "latin-1"])
 @pytest.mark.parametrize("parse", [parse_graphml, parse_gexf])
-def test_entities_are_refused_unexpanded(parse: Parse, encoding: str) -> None:
+def test_entities_are_refused_unexpanded(parse, encoding):
     """A few lines of them would fill the memory."""
     text = f'<?xml version="1.0" encoding="{encoding}"?><!DOCTYPE graphml [<!ENTITY a "ha">'
     for here, before in zip("bcdefghij", "abcdefghi", strict=True):
@@ -226,7 +221,7 @@ def test_entities_are_refused_unexpanded(parse: Parse, encoding: str) -> None:
     ],
 )
 @pytest.mark.parametrize("parse", [parse_graphml, parse_gexf])
-def test_what_is_no_xml_names_the_place(parse: Parse, text: str, got: str, place: str) -> None:
+def test_what_is_no_xml_names_the_place(parse, text, got, place):
     error = refused(parse, text)
     assert "XML" in error.message
     assert got in str(error)
@@ -244,13 +239,13 @@ def test_what_is_no_xml_names_the_place(parse: Parse, text: str, got: str, place
         ("<hyperedge/>", "hyperedges"),
     ],
 )
-def test_graphml_that_cannot_serve(body: str, got: str) -> None:
+def test_graphml_that_cannot_serve(body, got):
     error = refused(parse_graphml, graphml(body))
     assert got in str(error)
     assert error.at.startswith("x.xml")
 
 
-def test_a_number_that_is_none_is_refused() -> None:
+def test_a_number_that_is_none_is_refused():
     keys = '<key id="k" for="node" attr.name="n" attr.type="int"/>'
     error = refused(parse_graphml, graphml('<node id="a"><data key="k">x</data></node>', keys))
     assert error.at == "x.xml"
@@ -273,18 +268,18 @@ def test_a_number_that_is_none_is_refused() -> None:
         ),
     ],
 )
-def test_gexf_that_cannot_serve(nodes: str, edges: str, attributes: str, got: str) -> None:
+def test_gexf_that_cannot_serve(nodes, edges, attributes, got):
     assert got in str(refused(parse_gexf, gexf(nodes, edges, attributes)))
 
 
 @pytest.mark.parametrize("parse", [parse_graphml, parse_gexf])
-def test_other_xml_is_refused(parse: Parse) -> None:
+def test_other_xml_is_refused(parse):
     error = refused(parse, "<html><body/></html>")
     assert ("GraphML" if parse is parse_graphml else "GEXF") in error.message
     assert error.at == "x.xml"
 
 
-def test_an_unknown_class_of_attributes_is_refused() -> None:
+def test_an_unknown_class_of_attributes_is_refused():
     """In words that depend on the version of NetworkX."""
     document = gexf('<node id="a"/>', "", '<attributes class="other"/>')
     assert "GEXF" in refused(parse_gexf, document).message

@@ -15,7 +15,7 @@ from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Hello, Refuse, Welcome
 
 
-def machine(state: bytes = b"") -> FlGanCoordinator:
+def machine(state=b""):
     return FlGanCoordinator(
         CoordinatorSettings(
             identity=Identity(node="c", run="run", architecture="same", boot="boot-of-ours"),
@@ -60,12 +60,12 @@ def test_without_test_images_there_are_no_scores(star_of, system):
     assert not star.coordinator.kinds("scores")
 
 
-def said(instructions: list[do.Instruction]) -> list[do.Instruction]:
+def said(instructions):
     """What is sent and what ends it, without timers and records."""
     return [i for i in instructions if isinstance(i, do.Send | do.Close)]
 
 
-def is_hello(instructions: list[do.Instruction]) -> bool:
+def is_hello(instructions):
     return [type(i.message) for i in said(instructions) if isinstance(i, do.Send)] == [Hello]
 
 
@@ -75,7 +75,7 @@ TAKEN = ev.Answered(
 GREET = ev.TimerFired(name="greet")
 
 
-def greeting(*, is_resumed: bool) -> FlGanCoordinator:
+def greeting(*, is_resumed):
     """One that has called its worker."""
     state = CoordinatorState(round=1, updates=2, clock=7, places={}, moves_due=False)
     coordinator = machine(msgspec.msgpack.encode(state) if is_resumed else b"")

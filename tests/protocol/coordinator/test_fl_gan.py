@@ -1,7 +1,5 @@
 """FL-GAN's coordinator, with workers that behave and workers that do not."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.errors import LocalProtocolError
@@ -15,8 +13,8 @@ from p2pgan.protocol.timers import DeadlineSettings
 LIMITS = {"deadline": DeadlineSettings(first_s=4.0, min_s=1.0), "lost_after_s": 10.0}
 
 
-def mixed_by_round(star: Any) -> dict[int, list[str]]:
-    found: dict[int, list[str]] = {}
+def mixed_by_round(star):
+    found = {}
     for fields in star.coordinator.kinds("vector_mixed"):
         found.setdefault(fields["round"], []).append(fields["peer"])
     return found
@@ -61,9 +59,9 @@ def test_of_more_than_are_needed_the_last_is_late(star_of):
 
 
 def test_a_choice_is_of_some(star_of):
-    chosen: list[int] = []
+    chosen = []
 
-    def select(ready: Any, round_: int) -> Any:
+    def select(ready, round_):
         chosen.append(round_)
         return [ready[round_ % len(ready)]], 1
 
@@ -259,7 +257,7 @@ def test_weights_must_be_of_the_updates(star_of):
         star.coordinator.machine.handle(ev.AveragingDone(weights=(("x", 1.0),)), star.now)
 
 
-def round_of(star: Any) -> int:
+def round_of(star):
     """The round that is played."""
     return 1 + int(star.coordinator.machine.statistics().round)
 
@@ -305,7 +303,7 @@ def test_what_comes_twice_is_no_answer_and_no_new_call(star_of):
     star.check_closed()
 
 
-def model_for(star: Any, round_: int, counter: int = 900, **choices: Any) -> ev.Received:
+def model_for(star, round_, counter=900, **choices):
     """A model as the coordinator would send it to w0."""
     link = star.members["w0"].machine._neighborhood.links["coordinator"]
     order = do.SendVector(
@@ -418,7 +416,7 @@ def test_an_update_has_the_size_that_was_agreed_on(star):
 def test_a_late_update_is_averaged_unless_its_worker_has_sent_a_current_one(
     star_of, asked_next, averaged, dropped
 ):
-    def select(ready: Any, round_: int) -> Any:
+    def select(ready, round_):
         return (ready, 1) if round_ == 1 else (asked_next, len(asked_next))
 
     star = star_of(

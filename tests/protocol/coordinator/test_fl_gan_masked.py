@@ -1,8 +1,5 @@
 """FL-GAN's coordinator where updates are masked, with workers that drop out of a round anywhere."""
 
-from collections.abc import Callable
-from typing import Any
-
 import pytest
 
 from p2pgan.errors import LocalProtocolError
@@ -15,12 +12,12 @@ from p2pgan.protocol.vectors.exchanges import Parcel
 LIMITS = {"deadline": DeadlineSettings(first_s=4.0, min_s=1.0), "lost_after_s": 10.0}
 
 
-def slot_of(star: Any) -> int:
+def slot_of(star):
     """The question that the coordinator asks."""
     return int(star.coordinator.machine._slot)
 
 
-def asks(star: Any, slot: int) -> Callable[[], bool]:
+def asks(star, slot):
     """Whether it waits for answers to a question."""
     return lambda: star.coordinator.phase == "collecting" and slot_of(star) == slot
 
@@ -190,7 +187,7 @@ def test_what_was_not_asked_for_is_refused(masked_star_of, slot, change):
         machine.admit(link, chunk)
 
 
-def question(star: Any, worker: str, slot: int, data: bytes) -> None:
+def question(star, worker, slot, data):
     """The coordinator asks something out of turn."""
     machine = star.coordinator.machine
     sent = [i for i in _send(machine, worker, slot, data) if isinstance(i, do.SendVector)]
@@ -198,7 +195,7 @@ def question(star: Any, worker: str, slot: int, data: bytes) -> None:
         star._send_vector("coordinator", order, order.data)
 
 
-def _send(machine: Any, worker: str, slot: int, data: bytes) -> Any:
+def _send(machine, worker, slot, data):
     parcel = Parcel(purpose="relay", slot=slot, data=data)
     machine._exchanges.send(worker, (), round=machine._round + 1, parcel=parcel)
     return machine._core.take()

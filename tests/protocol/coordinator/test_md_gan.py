@@ -1,7 +1,5 @@
 """MD-GAN's coordinator, with workers that behave and workers that do not."""
 
-from typing import Any
-
 import numpy as np
 import pytest
 
@@ -17,7 +15,7 @@ LIMITS = {"deadline": DeadlineSettings(first_s=4.0, min_s=1.0), "lost_after_s": 
 STAY = {"moved": None}
 
 
-def moves_of(star: Any, node: str | None = None) -> list[dict[str, Any]]:
+def moves_of(star, node=None):
     return [
         fields
         for name, fields in star.logged("vector_mixed")
@@ -62,7 +60,7 @@ def test_discriminators_move_from_worker_to_worker(star_of, system, workers, slo
 
 
 def test_moves_in_a_ring_do_not_wait_for_each_other(star_of):
-    def ring(places: Any, workers: Any) -> Any:
+    def ring(places, workers):
         return {slot: workers[(slot + workers.index(places[0]) + 1) % 3] for slot in places}
 
     star = star_of(3, "sync", rule={"moved": ring}, exchange_every=1)
@@ -248,7 +246,7 @@ def test_a_late_move_does_not_hide_the_deadline_of_the_next(star_of):
 
 
 def test_a_discriminator_that_does_not_arrive_is_lost_at_last(star_of):
-    def swap(places: Any, workers: Any) -> Any:
+    def swap(places, workers):
         return {0: places[1], 1: places[0]} if len(places) == 2 else dict(places)
 
     star = star_of(3, "sync", slots=2, rule={"moved": swap}, **LIMITS, iterations=20)
@@ -346,7 +344,7 @@ def test_a_coordinator_goes_on_from_its_checkpoint(star_of, system, graceful):
     assert [f["round"] for f in star.coordinator.kinds("round_finished")] == [3, 4]
 
 
-def rotated(places: Any, workers: Any) -> dict[int, str]:
+def rotated(places, workers):
     """Every discriminator moves to the next worker."""
     return {slot: workers[(workers.index(w) + 1) % len(workers)] for slot, w in places.items()}
 

@@ -8,24 +8,24 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.md_gan import Placement
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.links.handshake import Identity
-from p2pgan.protocol.messages import Expect, Message, Move, Release
+from p2pgan.protocol.messages import Expect, Move, Release
 from p2pgan.protocol.settings import NodeSettings
 
 WORKERS = ("a", "b", "c")
 
 
 @pytest.fixture
-def core() -> Core:
+def core():
     return core_of()
 
 
-def core_of() -> Core:
+def core_of():
     identity = Identity(node="us", run="run", architecture="same", boot="boot-of-ours")
     return Core(NodeSettings(identity=identity, neighbors=WORKERS, iterations=1, exchange_every=1))
 
 
 @pytest.fixture
-def placement(core: Core) -> Placement:
+def placement(core):
     """a has 0, b has 1, c is idle."""
     made = Placement(core, 2)
     for worker, slot in (("a", 0), ("b", 1), ("c", None)):
@@ -33,11 +33,11 @@ def placement(core: Core) -> Placement:
     return made
 
 
-def sent(core: Core) -> list[tuple[str, Message]]:
+def sent(core):
     return [(i.peer, i.message) for i in core.take() if isinstance(i, do.Send)]
 
 
-def test_a_discriminator_is_where_its_worker_says(placement: Placement) -> None:
+def test_a_discriminator_is_where_its_worker_says(placement):
     assert placement.places() == {0: "a", 1: "b"}
     assert placement.lost() == []
     assert placement.is_idle("c")
@@ -46,7 +46,7 @@ def test_a_discriminator_is_where_its_worker_says(placement: Placement) -> None:
     assert not placement.is_idle("a"), "nobody knows"
 
 
-def test_an_assignment_is_done_when_its_worker_says_so(core: Core, placement: Placement) -> None:
+def test_an_assignment_is_done_when_its_worker_says_so(core, placement):
     placement.gone("a")
     placement.assign(0, "c", is_awaited=True)
     assert placement.is_awaited()
@@ -60,9 +60,7 @@ def test_an_assignment_is_done_when_its_worker_says_so(core: Core, placement: Pl
     assert not placement.errands
 
 
-def test_everybody_is_told_to_send_before_it_is_told_to_take(
-    core: Core, placement: Placement
-) -> None:
+def test_everybody_is_told_to_send_before_it_is_told_to_take(core, placement):
     placement.move({0: "b", 1: "a"}, round=4)
     orders = sent(core)
     assert [(peer, type(message)) for peer, message in orders] == [
@@ -79,12 +77,12 @@ def test_everybody_is_told_to_send_before_it_is_told_to_take(
     assert not placement.is_awaited()
 
 
-def test_who_stays_gets_no_order(core: Core, placement: Placement) -> None:
+def test_who_stays_gets_no_order(core, placement):
     placement.move({0: "a", 1: "b"}, round=1)
     assert sent(core) == []
 
 
-def test_a_move_that_could_not_be_sent_is_taken_back(core: Core, placement: Placement) -> None:
+def test_a_move_that_could_not_be_sent_is_taken_back(core, placement):
     placement.move({0: "c", 1: "b"}, round=1)
     number = sent(core)[-1][1].order  # type: ignore[union-attr]
     assert placement.told("c", None, number) is None
@@ -93,7 +91,7 @@ def test_a_move_that_could_not_be_sent_is_taken_back(core: Core, placement: Plac
     assert [(peer, type(message)) for peer, message in sent(core)] == [("c", Release)]
 
 
-def test_a_copy_leaves_its_source_in_its_place(core: Core, placement: Placement) -> None:
+def test_a_copy_leaves_its_source_in_its_place(core, placement):
     placement.gone("b")
     placement.copy(0, 1, "c", round=2)
     assert placement.places() == {0: "a"}
@@ -105,9 +103,7 @@ def test_a_copy_leaves_its_source_in_its_place(core: Core, placement: Placement)
     assert move.slot == 1
 
 
-def test_what_is_not_carried_out_is_lost_and_both_ends_are_released(
-    core: Core, placement: Placement
-) -> None:
+def test_what_is_not_carried_out_is_lost_and_both_ends_are_released(core, placement):
     placement.move({0: "c", 1: "b"}, round=1)
     sent(core)
     placement.take_back(placement.errands[0])
@@ -118,7 +114,7 @@ def test_what_is_not_carried_out_is_lost_and_both_ends_are_released(
     ]
 
 
-def test_a_move_that_is_left_alone_may_still_be_done(core: Core, placement: Placement) -> None:
+def test_a_move_that_is_left_alone_may_still_be_done(core, placement):
     placement.move({0: "c", 1: "b"}, round=1)
     number = sent(core)[-1][1].order  # type: ignore[union-attr]
     placement.leave_alone(placement.errands[0])
@@ -129,15 +125,13 @@ def test_a_move_that_is_left_alone_may_still_be_done(core: Core, placement: Plac
     assert placement.places() == {0: "c", 1: "b"}
 
 
-def test_a_discriminator_that_has_been_replaced_is_of_no_use(
-    core: Core, placement: Placement
-) -> None:
+def test_a_discriminator_that_has_been_replaced_is_of_no_use(core, placement):
     placement.told("c", 0, 0)
     assert placement.places() == {0: "a", 1: "b"}
     assert [(peer, type(message)) for peer, message in sent(core)] == [("c", Release)]
 
 
-def test_after_a_lost_connection_any_word_counts(core: Core, placement: Placement) -> None:
+def test_after_a_lost_connection_any_word_counts(core, placement):
     placement.release("a")
     placement.told("a", 0, 0)
     assert placement.lost() == [0]
@@ -160,9 +154,7 @@ steps = st.lists(
 
 
 @given(steps)
-def test_no_word_and_no_order_of_words_makes_a_contradiction(
-    steps: list[tuple[str, str, int | None, int]],
-) -> None:
+def test_no_word_and_no_order_of_words_makes_a_contradiction(steps):
     placement = Placement(core_of(), 2)
     for kind, worker, slot, number in steps:
         lost, places = placement.lost(), placement.places()

@@ -1,7 +1,5 @@
 """MD-GAN's worker."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.errors import LocalProtocolError
@@ -9,14 +7,14 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.md_gan_worker import MAX_ORDERS
 from p2pgan.protocol.frames import decode, split
-from p2pgan.protocol.messages import Assign, Expect, Holding, Message, Move, Release
+from p2pgan.protocol.messages import Assign, Expect, Holding, Move, Release
 
 
-def link_of(star: Any, peer: str) -> Any:
+def link_of(star, peer):
     return star.members["w0"].machine._neighborhood.links[peer]
 
 
-def vector_from(star: Any, peer: str, size: int, counter: int = 900, **choices: Any) -> ev.Received:
+def vector_from(star, peer, size, counter=900, **choices):
     """A vector as a peer would send it to w0, with values that a discriminator could have."""
     link = link_of(star, peer)
     order = do.SendVector(
@@ -34,16 +32,16 @@ def vector_from(star: Any, peer: str, size: int, counter: int = 900, **choices: 
     return ev.Received(route=link.route, message=chunk, payload=payload)
 
 
-def move_from(star: Any, peer: str, counter: int = 900, **choices: Any) -> ev.Received:
-    usual: dict[str, Any] = {"purpose": "move", "nets": ("D",), "slot": 1}
+def move_from(star, peer, counter=900, **choices):
+    usual = {"purpose": "move", "nets": ("D",), "slot": 1}
     return vector_from(star, peer, 12, counter, **{**usual, **choices})
 
 
-def order(star: Any, message: Message, sender: str = "coordinator") -> None:
+def order(star, message, sender="coordinator"):
     star.tell("w0", ev.Received(route=link_of(star, sender).route, message=message))
 
 
-def reports(star: Any) -> list[int | None]:
+def reports(star):
     """What w0 has said to the coordinator, and it has not read yet."""
     waiting = [decode(f)[0] for f in star.connections["w0", "coordinator"].forward]
     return [message.slot for message in waiting if isinstance(message, Holding)]
@@ -63,7 +61,7 @@ def star(star_of):
     return made
 
 
-def moves_left(star: Any) -> list[Any]:
+def moves_left(star):
     """Lets everything arrive but what the coordinator is about to generate."""
     steps = [step for step in star.steps() if step != ("work", "coordinator")]
     for step in steps[:1]:

@@ -1,7 +1,5 @@
 """Workers that come while the run is on."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.protocol import events as ev
@@ -9,23 +7,23 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator import roster
 from p2pgan.protocol.messages import Inquire, Invitation, Refuse, Rumors
 
-OPEN: dict[str, Any] = {"arrivals": {}}
+OPEN = {"arrivals": {}}
 BUSY = {do.Criticise: 0.2, do.Train: 0.2}
 """Time passes, so that who has to wait a second is not too late."""
 LONG = {**OPEN, "iterations": 60, "exchange_every": 2, "work_s": BUSY}
 
 
-def moved_to(star: Any, node: str) -> list[dict[str, Any]]:
+def moved_to(star, node):
     return [f for name, f in star.logged("vector_mixed") if (name, f["purpose"]) == (node, "move")]
 
 
-def updates_of(star: Any, node: str) -> list[int]:
+def updates_of(star, node):
     """Rounds that a worker's updates went into."""
     told = star.coordinator.kinds("vector_mixed")
     return [fields["round"] for fields in told if fields["peer"] == node]
 
 
-def asked(star: Any, node: str = "coordinator") -> Any:
+def asked(star, node="coordinator"):
     """What somebody is told who asks what run this is."""
     inquire = ev.Received(route=b"stranger", message=Inquire(clock=0, protocol=6))
     told = star.members[node].machine.handle(inquire, star.now)
@@ -178,7 +176,7 @@ def test_who_is_elsewhere_now_is_called_there(star_of):
     dialled = []
     obey = star._obey
 
-    def note(node: str, member: Any, instruction: Any) -> None:
+    def note(node, member, instruction):
         if isinstance(instruction, do.Dial) and instruction.peer == "new":
             dialled.append((node, instruction.address))
         obey(node, member, instruction)
@@ -209,9 +207,9 @@ def test_who_may_not_come_is_refused(star_of, arrivals, why):
 
 
 def test_a_newcomer_is_told_who_is_there(star_of):
-    told: list[Any] = []
+    told = []
 
-    def charter(rows: Any) -> bytes:
+    def charter(rows):
         told.append([(row.node, row.state) for row in rows])
         return b"the run"
 

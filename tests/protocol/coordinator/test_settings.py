@@ -1,7 +1,5 @@
 """Settings of runs with a coordinator refuse what cannot be."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.errors import LocalProtocolError
@@ -20,13 +18,13 @@ SPLIT = MdGan(batches_bytes=8, feedback_bytes=4, move_bytes=(12, 12))
 SELECTION = Selection(select=lambda ready, round_: (ready, 1))
 
 
-def placing(**first: str) -> Placing:
+def placing(**first):
     places = {int(slot[1:]): worker for slot, worker in first.items()}
     return Placing(first=places, replacement=lambda slot, places, workers: None)
 
 
-def coordinator(**choices: Any) -> CoordinatorSettings:
-    usual: dict[str, Any] = {
+def coordinator(**choices):
+    usual = {
         "identity": US,
         "neighbors": ("a", "b"),
         "system": SPLIT,
@@ -67,7 +65,7 @@ def test_a_coordinator_refuses(choices):
 
 
 def test_a_worker_has_its_coordinator_among_its_neighbors():
-    choices: dict[str, Any] = {
+    choices = {
         "identity": US,
         "neighbors": ("a", "b"),
         "system": SPLIT,

@@ -1,9 +1,7 @@
 """The last step between machines, without sockets."""
 
 from collections import Counter
-from collections.abc import Callable
 from dataclasses import replace
-from typing import Any
 
 import numpy as np
 import pytest
@@ -15,7 +13,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import MAX_HEADER_BYTES, decode, encode
 from p2pgan.protocol.gossip.last_step import PART_BYTES, _parts
 from p2pgan.protocol.links.handshake import MAX_FAULTS
-from p2pgan.protocol.messages import MAX_LISTED, MAX_SCORE, Member, Message, Trained, Votes, Waits
+from p2pgan.protocol.messages import MAX_LISTED, MAX_SCORE, Member, Trained, Votes, Waits
 from tests.protocol.company import Company
 
 PAIR = [("A", "B")]
@@ -24,7 +22,7 @@ PATH = [("A", "B"), ("B", "C"), ("C", "D")]
 COMPLETE = [(a, b) for i, a in enumerate("ABCDE") for b in "ABCDE"[i + 1 :]]
 
 
-def pairs(party: Any) -> list[list[float]]:
+def pairs(party):
     return [np.concatenate([m.vector["G"], m.vector["D"]]).tolist() for m in party.members.values()]
 
 
@@ -81,7 +79,7 @@ def test_what_was_sent_in_the_training_is_not_averaged_after_it(party_of, last_s
     party = party_of(COMPLETE, seed=seed, last_step=step)
     party.start()
 
-    def slow(steps: list[Any]) -> Any:
+    def slow(steps):
         others = [step for step in steps if step != ("work", "D")] or steps
         return others[int(party.rng.integers(len(others)))]
 
@@ -99,7 +97,7 @@ def test_nobody_begins_before_all_have_trained(party_of, last_step):
     party = party_of(PATH, last_step=last_step("agree", PATH, rounds=3))
     party.start()
 
-    def slow(steps: list[Any]) -> Any:
+    def slow(steps):
         return next((step for step in steps if step != ("work", "D")), steps[0])
 
     party.settle(slow, until=lambda: party.members["D"].machine.statistics().round == 2)
@@ -112,10 +110,10 @@ def test_nobody_begins_before_all_have_trained(party_of, last_step):
 
 def test_on_a_dense_overlay_nobody_repeats_what_all_have_heard(party_of, last_step):
     party = party_of(COMPLETE, last_step=last_step("agree", COMPLETE, rounds=2))
-    told: list[tuple[str, ...]] = []
+    told = []
     send = party._send
 
-    def overhear(node: str, peer: str, frames: Any) -> None:
+    def overhear(node, peer, frames):
         message, _ = decode(frames)
         if isinstance(message, Trained):
             told.append(message.nodes)
@@ -150,10 +148,10 @@ def test_the_first_one_whose_wait_is_over_sets_all_off(party_of, last_step):
     assert {party.members[node].phase for node in "ABCD"} == {"concluding"}
 
 
-def late(party: Any, node: str, until_s: float) -> Callable[[list[Any]], Any]:
+def late(party, node, until_s):
     """A node's work ends no sooner than that, while time passes for the others."""
 
-    def choose(steps: list[Any]) -> Any:
+    def choose(steps):
         others = [step for step in steps if step != ("work", node)]
         if others:
             return others[int(party.rng.integers(len(others)))]
@@ -172,10 +170,10 @@ def test_who_is_slower_than_the_wait_is_waited_for(party_of, last_step, edges, n
     """Also by those far away, as long as it is seen to live; the wait is 20 seconds."""
     party = party_of(edges, last_step=last_step(name, edges, rounds=12))
     party.start()
-    told: list[Any] = []
+    told = []
     send = party._send
 
-    def overhear(node: str, peer: str, frames: Any) -> None:
+    def overhear(node, peer, frames):
         told.append(decode(frames)[0])
         send(node, peer, frames)
 
@@ -196,10 +194,10 @@ def test_who_is_not_heard_to_have_trained_is_not_waited_for_for_ever(party_of, l
     """What D says of it to C is lost: C sees a neighbor that is there, and takes it for slow. E is
     not there, so that nobody knows that all have trained."""
     party = party_of(COMPLETE, wait_s=1.0, last_step=last_step(name, COMPLETE, rounds=3))
-    lost: list[Any] = []
+    lost = []
     send = party._send
 
-    def lose(node: str, peer: str, frames: Any) -> None:
+    def lose(node, peer, frames):
         message, _ = decode(frames)
         is_that = isinstance(message, Trained) and "D" in message.nodes
         if (node, peer) == ("D", "C") and is_that and not lost:
@@ -325,7 +323,7 @@ def test_a_failed_judgement_leaves_in_good_order(party_of, last_step):
     assert party.members["A"].close.failure == "out of memory"
 
 
-def met(party_of: Callable[..., Any], last_step: Any, name: str | None = "agree") -> Any:
+def met(party_of, last_step, name="agree"):
     steps = {} if name is None else {"last_step": last_step(name, PAIR, rounds=3)}
     party = party_of(PAIR, **steps)
     party.start()
@@ -333,7 +331,7 @@ def met(party_of: Callable[..., Any], last_step: Any, name: str | None = "agree"
     return party
 
 
-def say(party: Any, message: Message) -> None:
+def say(party, message):
     """B says it to A."""
     route = party.connections["B", "A"].route
     party.tell("A", ev.Received(route=route, message=message))

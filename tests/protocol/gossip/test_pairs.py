@@ -1,7 +1,5 @@
 """Pairs between machines: both ends move towards each other, though both have trained meanwhile."""
 
-from typing import Any
-
 import numpy as np
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -9,11 +7,10 @@ from hypothesis import strategies as st
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.strategies import PATIENCE, Pairs
 from p2pgan.protocol.messages import Refuse
 from tests.protocol.cores import Node, arrival_from
-from tests.protocol.party import Member, Party
+from tests.protocol.party import Party
 from tests.selection import examples
 
 RING = [("A", "B"), ("B", "C"), ("C", "D"), ("D", "A")]
@@ -26,17 +23,17 @@ ENDS = ("saving", "leaving", "closed")
 class Pairing(Party):
     """A party that trains and merges for real, in float64."""
 
-    def __init__(self, edges: Any, *, drift: float = 1.0, **common: Any) -> None:
+    def __init__(self, edges, *, drift=1.0, **common):
         super().__init__(edges, exchange="pair", net_bytes={"G": 16, "D": 8}, **common)
         self.chunk_bytes = 16
         self.drift = drift
-        self.sent: dict[str, do.SendVector] = {}
-        self.data: dict[str, np.ndarray] = {}
+        self.sent = {}
+        self.data = {}
         """By exchange id, what was sent."""
-        self.taken: set[str] = set()
+        self.taken = set()
         """Exchange ids of answers that have come."""
         self.mixings = dict.fromkeys(self.members, 0)
-        self.sent_after: dict[str, int] = {}
+        self.sent_after = {}
         """By exchange id, how often its sender had mixed."""
         for member in self.members.values():
             self.put(member, self.rng.normal(size=3))
@@ -44,13 +41,13 @@ class Pairing(Party):
         """The sum of all that training has changed."""
         self.total = self.balance()
 
-    def put(self, member: Member, values: np.ndarray) -> None:
+    def put(self, member, values):
         member.vector = {"G": values[:2], "D": values[2:]}
 
-    def _is_finite(self, payload: bytes | memoryview) -> bool:
+    def _is_finite(self, payload):
         return bool(np.isfinite(np.frombuffer(payload, np.float64)).all())
 
-    def _obey(self, node: str, member: Member, instruction: do.Instruction) -> None:
+    def _obey(self, node, member, instruction):
         if isinstance(instruction, do.SendVector):
             self.sent[instruction.exchange] = instruction
             self.data[instruction.exchange] = values_of(member)
@@ -64,7 +61,7 @@ class Pairing(Party):
         if isinstance(instruction, do.Record) and instruction.kind == "vector_received":
             self.taken.add(instruction.fields["exchange"])
 
-    def _finish_work(self, node: str) -> None:
+    def _finish_work(self, node):
         member = self.members[node]
         if isinstance(member.work, do.Train):
             change = self.drift * self.rng.normal(size=3)
@@ -72,7 +69,7 @@ class Pairing(Party):
             self.trained = self.trained + change
         super()._finish_work(node)
 
-    def _merge(self, member: Member, order: do.Mix) -> dict[str, float]:
+    def _merge(self, member, order):
         own = values_of(member)
         for arrival in order.arrivals:
             came = np.frombuffer(arrival.data, np.float64)
@@ -84,11 +81,11 @@ class Pairing(Party):
         self.put(member, own)
         return {arrival.exchange: 0.5 for arrival in order.arrivals}
 
-    def balance(self) -> np.ndarray:
+    def balance(self):
         """Of all networks, once everything on its way is mixed."""
-        total: np.ndarray = self.estimates().sum(0)
+        total = self.estimates().sum(0)
         for member in self.members.values():
-            machine: Any = member.machine
+            machine = member.machine
             halves = (machine._trade._answered, machine._trade._taken)
             waiting = [(h.arrival.exchange, h.base) for h in halves if h is not None]
             if isinstance(member.work, do.Mix):
@@ -100,11 +97,11 @@ class Pairing(Party):
                 total = total + (self.data[exchange] - self.data[order.answers]) / 2
         return total
 
-    def estimates(self) -> np.ndarray:
+    def estimates(self):
         return np.array([values_of(member) for member in self.members.values()])
 
 
-def values_of(member: Member) -> np.ndarray:
+def values_of(member):
     return np.concatenate([member.vector["G"], member.vector["D"]]).astype(np.float64)
 
 
@@ -116,12 +113,12 @@ def test_the_sum_is_what_training_makes_of_it(seed, edges):
     party = Pairing(edges, seed=seed, iterations=20)
     party.work_s = {do.Train: 1.0, do.Mix: 0.5}
 
-    def quickly(steps: list[tuple[str, ...]]) -> tuple[str, ...]:
+    def quickly(steps):
         """No answer is late."""
         messages = [step for step in steps if step[0] != "work"] or steps
         return messages[int(party.rng.integers(len(messages)))]
 
-    def check() -> bool:
+    def check():
         np.testing.assert_allclose(party.balance(), party.total + party.trained, atol=1e-9)
         assert all(len(member.kept) <= 2 for member in party.members.values())
         return any(member.phase in ENDS for member in party.members.values())
@@ -142,7 +139,7 @@ def test_no_base_is_older_than_the_last_mixing(seed, late):
     party = Pairing(RING, seed=seed, iterations=30)
     party.work_s = {do.Train: 1.0, do.Mix: late}
 
-    def slowly(steps: list[tuple[str, ...]]) -> tuple[str, ...]:
+    def slowly(steps):
         work = [step for step in steps if step[0] == "work"]
         chosen = work if work and party.rng.random() < 0.7 else steps
         return chosen[int(party.rng.integers(len(chosen)))]
@@ -166,7 +163,7 @@ def test_of_two_who_ask_each_other_one_is_answered():
     assert [f["reason"] for f in party.members["A"].kinds("vector_dropped")] == ["busy"]
 
 
-def requested(party: Pairing) -> list[do.SendVector]:
+def requested(party):
     return [order for order in party.sent.values() if order.purpose == "pair"]
 
 
@@ -201,7 +198,7 @@ def test_both_ends_of_a_pair_mix_once(party_of):
     party.check_accounts()
 
 
-def first(ready: Any) -> Any:
+def first(ready):
     return ready[:1]
 
 
@@ -254,7 +251,7 @@ def test_a_late_answer_is_averaged():
     party.check_accounts()
 
 
-def answers(party: Pairing) -> list[do.SendVector]:
+def answers(party):
     sent = [order for order in party.sent.values() if order.purpose == "answer"]
     return [order for order in sent if order.exchange not in party.taken]
 
@@ -283,9 +280,9 @@ def test_who_cannot_be_answered_is_not_mixed_with(way):
     party.check_accounts()
 
 
-def held(party: Pairing) -> list[tuple[str, Arrival]]:
+def held(party):
     """Requests that wait until a node has mixed."""
-    machines: dict[str, Any] = {node: member.machine for node, member in party.members.items()}
+    machines = {node: member.machine for node, member in party.members.items()}
     found = [(node, machine._trade._held) for node, machine in machines.items()]
     return [(node, request) for node, request in found if request is not None]
 
@@ -306,7 +303,7 @@ def test_patience_ends(party_of):
     party.check_accounts()
 
 
-def requests(party: Any) -> list[Any]:
+def requests(party):
     return [f for node, f in party.logged("vector_sent") if node == "A" and f["purpose"] == "pair"]
 
 

@@ -1,7 +1,5 @@
 """Whole machines talking to each other, without sockets."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.errors import LocalProtocolError
@@ -56,7 +54,7 @@ def test_groups_draw_their_own_targets(party_of, independent):
     party.check_accounts()
     sent = party.logged("vector_sent")
     assert {tuple(fields["nets"]) for _, fields in sent} == {("G",), ("D",)}
-    by_round: dict[tuple[str, int], set[str]] = {}
+    by_round = {}
     for node, fields in sent:
         by_round.setdefault((node, fields["round"]), set()).add(fields["peer"])
     assert any(len(peers) == 2 for peers in by_round.values())
@@ -123,7 +121,7 @@ def test_staleness_is_own_round_less_the_sender_s(party_of):
     party = party_of(PAIR)
     party.start()
 
-    def a_first(steps: list[Any]) -> Any:
+    def a_first(steps):
         return next((step for step in steps if step != ("work", "B")), steps[0])
 
     party.settle(a_first)
@@ -163,7 +161,7 @@ def test_a_disagreement_is_refused_on_both_sides(party_of, override, code):
     assert not party.logged("vector_sent")
 
 
-def hello(node: str = "B", **changes: Any) -> Hello:
+def hello(node="B", **changes):
     fields = {
         "clock": 1,
         "protocol": PROTOCOL_VERSION,
@@ -174,7 +172,7 @@ def hello(node: str = "B", **changes: Any) -> Hello:
     return Hello(**{**fields, "boot": f"{node}-boot-of-this-test", **changes})
 
 
-def answer(party: Any, route: bytes, message: Any, node: str = "A", **payload: Any) -> list[Any]:
+def answer(party, route, message, node="A", **payload):
     """What a machine replies to a message over a route of its own."""
     event = ev.Received(route=route, message=message, **payload)
     found = party.members[node].machine.handle(event, party.now)
@@ -306,7 +304,7 @@ def test_strangers_are_counted_not_heard(party_of):
 # -- unusable vectors ------------------------------------------------------------------------------
 
 
-def chunk(exchange: str = "B.B-boot-o.1", **changes: Any) -> Chunk:
+def chunk(exchange="B.B-boot-o.1", **changes):
     fields = {"clock": 1, "nets": ("G", "D"), "round": 1, "begin": 0}
     size = {"total_bytes": 32, **changes}["total_bytes"]
     more = {"end": size, "total_bytes": size, "digest": b"\0" * 16}
@@ -470,7 +468,7 @@ def test_the_drain_timer_ends_the_wait_for_a_silent_peer(party_of):
     party = party_of(PAIR, overrides={"A": {"iterations": 2}}, drain_s=3.0)
     party.start()
 
-    def b_is_frozen(steps: list[Any]) -> Any:
+    def b_is_frozen(steps):
         return next(s for s in steps if s not in (("work", "B"), ("forward", "A", "B")))
 
     party.settle(until=lambda: all(m.work is not None for m in party.members.values()))

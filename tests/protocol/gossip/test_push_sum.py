@@ -1,9 +1,7 @@
 """Push-sum between machines: no mass is lost or comes twice, whatever happens on the way."""
 
 import math
-from collections.abc import Iterator
 from functools import partial
-from typing import Any
 
 import numpy as np
 import pytest
@@ -16,7 +14,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import split
 from p2pgan.protocol.messages import VectorAck, Welcome
 from p2pgan.protocol.vectors.exchanges import RESEND_MAX_S, RESEND_TIMER
-from tests.protocol.party import Member, Party
+from tests.protocol.party import Party
 from tests.selection import examples
 
 RING = [("A", "B"), ("B", "C"), ("C", "D"), ("D", "A")]
@@ -35,10 +33,8 @@ class Masses(Party):
     party does.
     """
 
-    def __init__(self, edges: Any, *, directed: bool = False, **common: Any) -> None:
-        own: dict[str, dict[str, Any]] = {
-            node: {"weighting": SumWeights(conserves=True)} for node in "ABCD"
-        }
+    def __init__(self, edges, *, directed=False, **common):
+        own = {node: {"weighting": SumWeights(conserves=True)} for node in "ABCD"}
         if directed:
             for tail, head in edges:
                 own[tail]["draw"] = lambda ready, head=head: [head] if head in ready else []
@@ -50,18 +46,18 @@ class Masses(Party):
             **common,
         )
         self.chunk_bytes = 16
-        self.received: set[str] = set()
+        self.received = set()
         """Exchange ids of what was accepted."""
-        self.pieces: dict[str, tuple[float, np.ndarray]] = {}
+        self.pieces = {}
         """The weight and values of everything that has been in doubt, by exchange id."""
-        self.abandoned: set[str] = set()
+        self.abandoned = set()
         """Exchange ids of what a node dropped as it ended."""
         for member in self.members.values():
             values = self.rng.normal(size=VALUES)
             member.vector = {"G": values[:2], "D": values[2:]}
         self.total, self.weight = self.mass()
 
-    def _obey(self, node: str, member: Member, instruction: do.Instruction) -> None:
+    def _obey(self, node, member, instruction):
         super()._obey(node, member, instruction)
         match instruction:
             case do.Record(kind="vector_received", fields={"exchange": exchange}):
@@ -70,10 +66,10 @@ class Masses(Party):
                 if member.phase in ENDS and reason == "peer_lost":
                     self.abandoned.add(exchange)
 
-    def _is_finite(self, payload: bytes | memoryview) -> bool:
+    def _is_finite(self, payload):
         return bool(np.isfinite(np.frombuffer(payload, np.float64)).all())
 
-    def _merge(self, member: Member, order: do.Mix) -> dict[str, float]:
+    def _merge(self, member, order):
         own = np.concatenate([member.vector["G"], member.vector["D"]])
         parts = [(order.own, own)]
         for arrival, weight in zip(order.arrivals, order.weights, strict=True):
@@ -85,15 +81,15 @@ class Masses(Party):
         member.vector = {"G": merged[:2], "D": merged[2:]}
         return {a.exchange: w / total for a, w in zip(order.arrivals, order.weights, strict=True)}
 
-    def mass(self) -> tuple[list[float], float]:
+    def mass(self):
         """The sum of weighted networks and the sum of weights, wherever they are."""
         weights, values = zip(*self._masses(), strict=True)
         return np.dot(weights, values).tolist(), math.fsum(weights)
 
-    def _masses(self) -> list[tuple[float, np.ndarray]]:
+    def _masses(self):
         found = []
         for member in self.members.values():
-            machine: Any = member.machine
+            machine = member.machine
             trade = machine._trade
             own = np.concatenate([member.vector["G"], member.vector["D"]])
             found.append((trade._rule.own, own))
@@ -111,37 +107,37 @@ class Masses(Party):
                     found.append(self.pieces[exchange])
         return found + [self.pieces[exchange] for exchange in self.abandoned - self.received]
 
-    def check_mass(self) -> None:
+    def check_mass(self):
         total, weight = self.mass()
         assert abs(weight - self.weight) < 1e-12, "weight came from nowhere or went there"
         for now, first in zip(total, self.total, strict=True):
             assert abs(now - first) <= 1e-12 * (1 + abs(first)), "mass was made or lost"
         for member in self.members.values():
-            machine: Any = member.machine
+            machine = member.machine
             needed = [doubt.out.exchange for doubt in machine._trade._doubts.by_peer.values()]
             needed += [arrival.exchange for arrival in machine._trade._returned]
             assert sorted(member.kept) == sorted(needed), "a vector is kept for nothing"
 
-    def take(self, step: tuple[str, ...]) -> None:
+    def take(self, step):
         super().take(step)
         self.check_mass()
 
-    def estimates(self) -> np.ndarray:
+    def estimates(self):
         return np.array([[*m.vector["G"], *m.vector["D"]] for m in self.members.values()])
 
-    def vanish(self, caller: str, callee: str, *, back: bool) -> None:
+    def vanish(self, caller, callee, *, back):
         """The next message of a connection is lost."""
         queue = self._queue(caller, callee, back=back)
         if queue:
             queue.popleft()
 
-    def repeat(self, caller: str, callee: str, *, back: bool) -> None:
+    def repeat(self, caller, callee, *, back):
         """The next message of a connection comes twice."""
         queue = self._queue(caller, callee, back=back)
         if queue:
             queue.appendleft(queue[0])
 
-    def _queue(self, caller: str, callee: str, *, back: bool) -> Any:
+    def _queue(self, caller, callee, *, back):
         connection = self.connections[caller, callee]
         return connection.back if back else connection.forward
 
@@ -169,7 +165,7 @@ def test_all_mass_is_held_under_way_or_logged_as_dropped(data):
     party.settle(until=lambda: any(m.phase in ENDS for m in party.members.values()))
 
 
-def ran_out(steps: Iterator[int]) -> bool:
+def ran_out(steps):
     return next(steps, None) is None
 
 
@@ -177,7 +173,7 @@ ENDS = ("leaving", "closed")
 """From here on a node's mass is that of a dead one."""
 
 
-def disturb(party: Masses, data: st.DataObject) -> None:
+def disturb(party, data):
     """One thing that goes wrong."""
     pair = data.draw(st.sampled_from(sorted(party.connections)))
     what = data.draw(st.sampled_from(["down", "vanish", "vanish", "repeat", "timer"]))
@@ -213,7 +209,7 @@ def test_estimates_go_to_the_exact_mean_though_every_third_message_is_lost():
     party.start()
     party.settle(until=lambda: all(m.phase == "training" for m in party.members.values()))
 
-    def lossy() -> bool:
+    def lossy():
         for pair in party.connections:
             if party.rng.random() < 0.02:
                 party.vanish(*pair, back=bool(party.rng.integers(2)))
@@ -225,7 +221,7 @@ def test_estimates_go_to_the_exact_mean_though_every_third_message_is_lost():
     np.testing.assert_allclose(party.estimates(), np.tile(mean, (4, 1)), atol=1e-9)
 
 
-def masses(edges: Any = PAIR, **common: Any) -> Masses:
+def masses(edges=PAIR, **common):
     """Started, with work that takes its time."""
     party = Masses(edges, seed=3, iterations=40, wait_s=1.0, **common)
     party.work_s[do.Train] = 1.0
@@ -233,18 +229,18 @@ def masses(edges: Any = PAIR, **common: Any) -> Masses:
     return party
 
 
-def in_doubt(party: Masses, node: str) -> list[str]:
-    machine: Any = party.members[node].machine
+def in_doubt(party, node):
+    machine = party.members[node].machine
     return [doubt.out.exchange for doubt in machine._trade._doubts.by_peer.values()]
 
 
-def until_doubt(party: Masses, node: str) -> str:
+def until_doubt(party, node):
     """Runs until a node has a piece on its way; its exchange id."""
     party.settle(until=lambda: bool(in_doubt(party, node)))
     return in_doubt(party, node)[0]
 
 
-def reasons(party: Masses, exchange: str) -> set[str]:
+def reasons(party, exchange):
     dropped = [f for _, f in party.logged("vector_dropped") if f["exchange"] == exchange]
     return {fields["reason"] for fields in dropped}
 
@@ -268,7 +264,7 @@ def test_a_broken_connection_leaves_it_in_doubt_until_the_peer_is_ready_again():
     assert in_doubt(party, "A") == [exchange]
     del party.members["A"].timers[RESEND_TIMER]  # it fires in vain meanwhile
     party.tell("A", ev.TimerFired(name=RESEND_TIMER))
-    machine: Any = party.members["A"].machine
+    machine = party.members["A"].machine
     party.settle(until=lambda: machine._neighborhood.links["B"].is_ready)
     assert RESEND_TIMER in party.members["A"].timers
     party.settle(until=lambda: exchange in party.received)
@@ -282,7 +278,7 @@ def test_a_second_piece_comes_back_from_who_has_not_mixed_the_first():
     party.settle(until=lambda: bool(party.members["A"].kinds("vector_dropped")))
     (back,) = party.members["A"].kinds("vector_dropped")
     assert back["reason"] == "busy"
-    machine: Any = party.members["A"].machine
+    machine = party.members["A"].machine
     assert [arrival.exchange for arrival in machine._trade._returned] == [back["exchange"]]
     party.settle(until=lambda: bool(party.members["A"].kinds("vector_returned")))
     (merged,) = party.members["A"].kinds("vector_returned")
@@ -335,7 +331,7 @@ def test_a_peer_that_was_started_anew_has_taken_what_was_in_doubt_along():
     party = masses()
     exchange = until_doubt(party, "A")
     party.take(("down", "A", "B"))
-    machine: Any = party.members["A"].machine
+    machine = party.members["A"].machine
     party.tell("A", ev.LinkUp(peer="B"))
     link = machine._neighborhood.links["B"]
     link.route = None
@@ -376,7 +372,7 @@ def test_repetitions_wait_longer_and_longer():
     until_doubt(party, "A")
     party.frozen.add("B")
     party.members["A"].work = None
-    machine: Any = party.members["A"].machine
+    machine = party.members["A"].machine
     (doubt,) = machine._trade._doubts.by_peer.values()
     waits = []
     for _ in range(12):

@@ -1,7 +1,5 @@
 """How arrivals come into the mixture, with the rules of the training."""
 
-from typing import Any
-
 import pytest
 
 import p2pgan
@@ -17,11 +15,11 @@ from tests.protocol.party import IMAGES
 PAIR = [("A", "B")]
 
 
-def mixes(party: Any, node: str) -> list[do.Mix]:
+def mixes(party, node):
     """Every mixing of a node, to the end."""
-    found: list[do.Mix] = []
+    found = []
 
-    def look() -> bool:
+    def look():
         work = party.members[node].work
         if isinstance(work, do.Mix) and work not in found:
             found.append(work)
@@ -71,7 +69,7 @@ def test_a_vector_without_a_weight_is_refused_where_weights_travel(party_of):
 class Liar(SumWeights):
     """Always sends the most that it may."""
 
-    def give(self, receivers: int) -> float:
+    def give(self, receivers):
         del receivers
         return MOST_WEIGHT
 
@@ -123,7 +121,7 @@ def test_images_are_sent_in_the_place_of_networks_from_some_round_on(party_of):
 
 
 def test_images_are_refused_where_others_are_due(party_of):
-    images: dict[str, Any] = {"exchange": "images", "images_bytes": len(IMAGES)}
+    images = {"exchange": "images", "images_bytes": len(IMAGES)}
     for other in ({"exchange": "push"}, {"images_bytes": 2 * len(IMAGES)}):
         party = party_of(PAIR, groups=((),), overrides={"A": images, "B": images | other})
         party.start()

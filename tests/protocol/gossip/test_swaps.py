@@ -1,7 +1,6 @@
 """Swaps between machines: whatever happens, each network is somewhere, once."""
 
 from functools import partial
-from typing import Any
 
 import numpy as np
 import pytest
@@ -11,12 +10,11 @@ from hypothesis import strategies as st
 from p2pgan.mixing.peer_selection import stops
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.swaps import ASK_AGAIN_S, BOND_TIMER, Swaps
 from p2pgan.protocol.messages import Readiness
 from p2pgan.protocol.settings import SwapSettings
 from tests.protocol.cores import Node, arrival_from
-from tests.protocol.party import Member, Party
+from tests.protocol.party import Party
 
 PAIR = [("A", "B")]
 RING = [("A", "B"), ("B", "C"), ("C", "D"), ("D", "A")]
@@ -30,16 +28,16 @@ WAIT_S = 50.0
 class Swapping(Party):
     """A party whose discriminators say which one they are; messages vanish and come twice."""
 
-    def __init__(self, edges: Any, **common: Any) -> None:
+    def __init__(self, edges, **common):
         choices = {"iterations": 40, "exchange_every": 1, **common}
         super().__init__(edges, groups=(("G",),), exchange="swap", swap=self._swap(), **choices)
         self.work_s[do.Train] = 1.0
-        self.born: dict[str, float] = {}
+        self.born = {}
         """By the life that each discriminator began with, the number in it."""
         for number, member in enumerate(self.members.values()):
             self.bear(member, float(number))
 
-    def _swap(self) -> SwapSettings:
+    def _swap(self):
         return SwapSettings(
             nets=("D",),
             every=1,
@@ -48,33 +46,33 @@ class Swapping(Party):
             order=lambda trail, around: stops(trail, around, self.rng),
         )
 
-    def bear(self, member: Member, number: float) -> None:
+    def bear(self, member, number):
         member.vector["D"] = np.full(3, number, np.float32)
-        machine: Any = member.machine
+        machine = member.machine
         self.born[machine._trade.held[0]] = number
 
-    def _merge(self, member: Member, order: do.Mix) -> dict[str, float]:
+    def _merge(self, member, order):
         for arrival in order.arrivals:
             if arrival.purpose == "swap":
                 data = arrival.data or order.kept[arrival.exchange]
                 member.vector["D"] = np.frombuffer(data, np.float32).copy()
         return super()._merge(member, order)
 
-    def take(self, step: tuple[str, ...]) -> None:
+    def take(self, step):
         super().take(step)
         self.check_held()
 
-    def living(self) -> dict[str, Any]:
+    def living(self):
         found = {node: member.machine for node, member in self.members.items()}
         return {node: machine for node, machine in found.items() if machine.phase.value not in ENDS}
 
-    def check_held(self) -> None:
+    def check_held(self):
         """Who is certain of its discriminator has it alone."""
         held = [machine._trade.held for machine in self.living().values()]
         certain = [one.origin for one in held if one.is_certain]
         assert len(certain) == len({*certain}), f"a discriminator is doubled: {held}"
 
-    def check_settled(self) -> None:
+    def check_settled(self):
         """All that live hold one each, and it is the one that they think it is."""
         held = {node: machine._trade.held[0] for node, machine in self.living().items()}
         assert len({*held.values()}) == len(held), f"a discriminator is doubled: {held}"
@@ -82,11 +80,11 @@ class Swapping(Party):
             if self.living()[node]._trade._next is None and self.members[node].work is None:
                 assert self.members[node].vector["D"][0] == self.born[origin]
 
-    def is_settled(self) -> bool:
+    def is_settled(self):
         """Whether no swap is under way."""
         return all(machine._trade._bond is None for machine in self.living().values())
 
-    def disturb(self, data: st.DataObject, *, kills: bool) -> None:
+    def disturb(self, data, *, kills):
         """One thing that goes wrong."""
         caller, callee = data.draw(st.sampled_from(sorted(self.connections)))
         connection = self.connections[caller, callee]
@@ -127,7 +125,7 @@ def test_no_discriminator_is_lost_or_doubled(data):
     party.check_closed()
 
 
-def ran_out(steps: Any) -> bool:
+def ran_out(steps):
     return next(steps, None) is None
 
 
@@ -136,9 +134,9 @@ def ran_out(steps: Any) -> bool:
 def test_every_discriminator_goes_round(edges, seed):
     """Undisturbed, all swap in nearly every round, and each discriminator sees every node."""
     party = Swapping(edges, seed=seed, iterations=30)
-    seen: dict[str, set[str]] = {origin: set() for origin in party.born}
+    seen = {origin: set() for origin in party.born}
 
-    def look() -> bool:
+    def look():
         for node, machine in party.living().items():
             seen[machine._trade.held[0]].add(node)
         return False
@@ -190,7 +188,7 @@ def test_who_ends_while_it_is_scored_tells_its_neighbors():
     party.check_closed()
     stops = {node: member.kinds("node_stopped")[0] for node, member in party.members.items()}
     assert stops["D"]["iterations"] < 30
-    machines: list[Any] = [member.machine for member in party.members.values()]
+    machines = [member.machine for member in party.members.values()]
     assert all(machine._trade._is_done for machine in machines)
 
 
@@ -257,7 +255,7 @@ def test_a_return_that_cannot_be_taken_goes_back():
     party.check_closed()
 
 
-def refuse_returns(arrival: Arrival, round_: int) -> str:
+def refuse_returns(arrival, round_):
     del round_
     return "norm" if arrival.answers else ""
 

@@ -1,7 +1,5 @@
 """A charter is told in parts, and read as a whole or not at all."""
 
-from collections.abc import Callable
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -18,16 +16,16 @@ from p2pgan.protocol.messages import (
 )
 
 
-def charter(overlay: str = "{}") -> Charter:
+def charter(overlay="{}"):
     members = (Member(node="A", address="tcp://10.0.0.1:5550"), Member(node="B", since=1))
     return Charter(run="run", config="seed = 1", overlay=overlay, members=members)
 
 
-def member(*charters: bytes) -> Callable[[Inquire], Invitation]:
+def member(*charters):
     """Somebody whose charter is another one each time, the last for ever; over the wire."""
     left = list(charters)
 
-    def say(inquire: Inquire) -> Invitation:
+    def say(inquire):
         asked, _ = decode(encode(inquire))
         assert isinstance(asked, Inquire)
         whole = left.pop(0) if len(left) > 1 else left[0]
@@ -63,7 +61,7 @@ def test_rubbish_is_no_charter(rubbish):
 
 
 def test_another_version_is_told_in_one_line():
-    def say(inquire: Inquire) -> Invitation:
+    def say(inquire):
         told = answer(inquire, charter().encode(), 1)
         return Invitation(clock=1, protocol=9, digest=told.digest, part=0, parts=1, data=told.data)
 
@@ -77,7 +75,7 @@ def test_a_part_that_there_is_not_is_the_last_one():
 
 
 def test_an_endless_charter_is_refused_before_it_is_read():
-    def say(inquire: Inquire) -> Invitation:
+    def say(inquire):
         return Invitation(
             clock=1, protocol=PROTOCOL_VERSION, digest=b"", part=inquire.part, parts=2**40, data=b""
         )

@@ -19,7 +19,7 @@ from p2pgan.protocol.messages import MAX_TEXT_CHARS, PROTOCOL_VERSION, Hello, We
 US = Identity(node="A", run="run", architecture="same", boot="our boot")
 
 
-def hello(**changes: object) -> Hello:
+def hello(**changes):
     fields = {"protocol": PROTOCOL_VERSION, "run": "run", "node": "B", "architecture": "same"}
     return Hello(clock=0, **{**fields, "boot": "new", **changes})  # type: ignore[arg-type]
 

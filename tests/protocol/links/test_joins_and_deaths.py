@@ -209,10 +209,10 @@ def test_who_has_moved_while_it_was_gone_is_called_where_it_is(ring):
         msgspec.structs.replace(row, address=moved) if row.node == "C" else row
         for row in settings.membership.members
     ]
-    dialled: list[str] = []
+    dialled = []
     obey = ring._obey
 
-    def noted(node: str, member: object, instruction: do.Instruction) -> None:
+    def noted(node, member, instruction):
         if isinstance(instruction, do.Dial) and instruction.peer == "C":
             dialled.append(instruction.address)
         obey(node, member, instruction)  # type: ignore[arg-type]
@@ -249,7 +249,7 @@ def test_nobody_uses_up_the_places_of_those_who_come(ring):
     assert max(places) <= 2**13
 
 
-def call(ring: Company, route: bytes) -> None:
+def call(ring, route):
     """C calls A, which the overlay does not join it with."""
     identity = ring.members["C"].settings.identity
     hello = Hello(
@@ -263,7 +263,7 @@ def call(ring: Company, route: bytes) -> None:
     ring.tell("A", ev.Received(route=route, message=hello))
 
 
-def answer(ring: Company, route: bytes, number: int) -> VectorAck:
+def answer(ring, route, number):
     """What A says to a vector of C."""
     order = do.SendVector(
         peer="A", exchange=f"C.C-boot-o.{number}", nets=("G", "D"), round=1, clock=1

@@ -1,7 +1,5 @@
 """Links, routes and refusals, without a machine around them."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.errors import LocalProtocolError
@@ -41,25 +39,25 @@ def neighborhood(core):
     return Neighborhood(core)
 
 
-def hello(node: str, boot: str = "theirs", run: str = "run") -> Hello:
+def hello(node, boot="theirs", run="run"):
     return Hello(
         clock=0, protocol=PROTOCOL_VERSION, run=run, node=node, architecture="same", boot=boot
     )
 
 
-def call(neighborhood: Neighborhood, route: bytes, message: Hello) -> None:
+def call(neighborhood, route, message):
     neighborhood.answer_hello(route, message, round=0, is_leaving=False)
     neighborhood.validate_all()
 
 
-def connect(neighborhood: Neighborhood, peer: str, boot: str = "theirs") -> None:
+def connect(neighborhood, peer, boot="theirs"):
     neighborhood.greet(peer)
     welcome = Welcome(clock=0, node=peer, boot=boot, round=2)
     neighborhood.welcomed(neighborhood.link_of(peer), welcome)
     neighborhood.validate_all()
 
 
-def sent(core: Core) -> list[Any]:
+def sent(core):
     return [i.message for i in core.take() if isinstance(i, do.Send | do.Reply)]
 
 
@@ -146,7 +144,7 @@ def test_our_shell_names_neighbors_only(neighborhood):
 # -- hello again -----------------------------------------------------------------------------------
 
 
-def wait(core: Core, neighborhood: Neighborhood, seconds: float) -> list[Any]:
+def wait(core, neighborhood, seconds):
     """Lets time pass, with the timer as it was set; what is said when."""
     said = []
     timer_s = next((i.at_s for i in reversed(core.take()) if isinstance(i, do.SetTimer)), None)

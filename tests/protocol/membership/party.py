@@ -2,8 +2,6 @@
 
 import heapq
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
-from typing import Any
 
 import numpy as np
 
@@ -12,41 +10,39 @@ from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.membership.swim import TIMERS, Membership
-from p2pgan.protocol.messages import Member, Talk
-from p2pgan.protocol.settings import PRESETS, MembershipSettings, PeerSettings, Timing
-
-Edge = tuple[str, str]
+from p2pgan.protocol.messages import Member
+from p2pgan.protocol.settings import PRESETS, MembershipSettings, PeerSettings
 
 
-def ring(count: int) -> list[Edge]:
+def ring(count):
     nodes = names(count)
     return [(nodes[i], nodes[(i + 1) % count]) for i in range(count)]
 
 
-def star(count: int) -> list[Edge]:
+def star(count):
     hub, *leaves = names(count)
     return [(hub, leaf) for leaf in leaves]
 
 
-def complete(count: int) -> list[Edge]:
+def complete(count):
     nodes = names(count)
     return [(a, b) for i, a in enumerate(nodes) for b in nodes[i + 1 :]]
 
 
-def circulant(count: int, jumps: Sequence[int] = (1, 5)) -> list[Edge]:
+def circulant(count, jumps=(1, 5)):
     """Everybody has two neighbors for each jump, however many nodes there are."""
     nodes = names(count)
     return [(nodes[i], nodes[(i + jump) % count]) for i in range(count) for jump in jumps]
 
 
-def names(count: int) -> list[str]:
+def names(count):
     return [f"n{i:03}" for i in range(count)]
 
 
 class Node:
     """A membership with the machine that a test gives it; it is its own voice."""
 
-    def __init__(self, party: "Party", node: str, boot: str, members: Iterable[Member]) -> None:
+    def __init__(self, party, node, boot, members):
         self.party, self.node = party, node
         self.core = Core(
             PeerSettings(
@@ -63,51 +59,44 @@ class Node:
             members=tuple(members), timing=party.timing, order=party.order
         )
         self.membership = Membership(self.core, settings, self)
-        self.timers: dict[str, float] = {}
-        self.log: list[do.Record] = []
-        self.changes: list[tuple[float, str, str]] = []
+        self.timers = {}
+        self.log = []
+        self.changes = []
         self.is_up = False
 
     # -- voice -------------------------------------------------------------------------------------
 
-    def say(self, peer: str, message: Talk) -> bool:
+    def say(self, peer, message):
         return self.party.carry(self.node, peer, message)
 
-    def neighbors(self) -> Sequence[str]:
+    def neighbors(self):
         return self.party.adjacent[self.node]
 
-    def around(self, member: str) -> Collection[str]:
+    def around(self, member):
         return self.party.adjacent.get(member, ())
 
-    def kinds(self, kind: str) -> list[dict[str, Any]]:
+    def kinds(self, kind):
         return [dict(record.fields) for record in self.log if record.kind == kind]
 
 
 class Party:
     """Nodes, the links between them and a heap of what happens when."""
 
-    def __init__(
-        self,
-        edges: Sequence[Edge],
-        *,
-        seed: int = 0,
-        loss: float = 0.0,
-        timing: Timing = PRESETS["local"],
-    ) -> None:
+    def __init__(self, edges, *, seed=0, loss=0.0, timing=PRESETS["local"]):
         self.rng = np.random.default_rng(seed)
         self.timing, self.loss, self.now = timing, loss, 0.0
         self.delay_s = (0.001, 0.02)
-        self.slow: dict[str, float] = {}
+        self.slow = {}
         """Nodes whose messages, both ways, take so many seconds."""
-        self.cut: set[frozenset[str]] = set()
+        self.cut = set()
         """Links that are down."""
-        self.frozen: dict[str, list[tuple[tuple[str, ...], Any]]] = {}
+        self.frozen = {}
         """Nodes that do nothing, and what waits for them."""
-        self.adjacent: dict[str, list[str]] = {}
-        self.sent: Counter[str] = Counter()
-        self.rows_sent: Counter[str] = Counter()
-        self._heap: list[tuple[float, int, tuple[str, ...], Any]] = []
-        self._timers: list[tuple[float, str, str]] = []
+        self.adjacent = {}
+        self.sent = Counter()
+        self.rows_sent = Counter()
+        self._heap = []
+        self._timers = []
         """A heap of time, name and node; stale entries are skipped."""
         self._number = 0
         for a, b in edges:
@@ -116,17 +105,17 @@ class Party:
         rows = [Member(node=node) for node in self.adjacent]
         self.nodes = {node: Node(self, node, f"{node}-0", rows) for node in self.adjacent}
 
-    def order(self, names: Sequence[str]) -> Sequence[str]:
+    def order(self, names):
         return [names[i] for i in self.rng.permutation(len(names))]
 
     # -- the network -------------------------------------------------------------------------------
 
-    def is_linked(self, a: str, b: str) -> bool:
+    def is_linked(self, a, b):
         there = self.nodes.get(b)
         is_open = there is not None and there.is_up and self.nodes[a].is_up
         return is_open and b in self.adjacent[a] and frozenset((a, b)) not in self.cut
 
-    def carry(self, sender: str, receiver: str, message: Talk) -> bool:
+    def carry(self, sender, receiver, message):
         if not self.is_linked(sender, receiver):
             return False
         self.sent[sender] += 1
@@ -139,13 +128,13 @@ class Party:
             self._push(delay_s, ("message", sender, receiver), decoded)
         return True
 
-    def _push(self, delay_s: float, what: tuple[str, ...], load: Any = None) -> None:
+    def _push(self, delay_s, what, load=None):
         self._number += 1
         heapq.heappush(self._heap, (self.now + delay_s, self._number, what, load))
 
     # -- what happens to nodes ---------------------------------------------------------------------
 
-    def start(self, *nodes: str) -> "Party":
+    def start(self, *nodes):
         for node in nodes or self.nodes:
             self.nodes[node].is_up = True
             self._do(node, lambda m: m.start(f"tcp://{node}:1"))  # noqa: B023
@@ -154,7 +143,7 @@ class Party:
                 self.link(node, peer)
         return self
 
-    def link(self, a: str, b: str) -> None:
+    def link(self, a, b):
         """Both say hello, if they can."""
         if self.is_linked(a, b):
             for caller, callee in ((a, b), (b, a)):
@@ -168,7 +157,7 @@ class Party:
                 )
                 self._push(0.01, ("hello", caller, callee), hello)
 
-    def crash(self, node: str, *, notice: bool = False) -> None:
+    def crash(self, node, *, notice=False):
         """It is gone without a word; connections break at once, or nobody notices."""
         self.nodes[node].is_up = False
         self.nodes[node].timers.clear()
@@ -176,12 +165,12 @@ class Party:
             for peer in self.adjacent[node]:
                 self._push(0.01, ("lost", node, peer))
 
-    def restart(self, node: str, boot: str) -> None:
+    def restart(self, node, boot):
         rows = [Member(node=name) for name in self.adjacent]
         self.nodes[node] = Node(self, node, boot, rows)
         self.start(node)
 
-    def partition(self, side: Collection[str]) -> None:
+    def partition(self, side):
         """Links between that side and the other are cut, and both ends notice."""
         for a, peers in self.adjacent.items():
             for b in peers:
@@ -189,15 +178,15 @@ class Party:
                     self.cut.add(frozenset((a, b)))
                     self._push(0.01, ("lost", b, a))
 
-    def heal(self) -> None:
+    def heal(self):
         healed, self.cut = self.cut, set()
         for a, b in sorted(tuple(sorted(link)) for link in healed):
             self.link(a, b)
 
-    def freeze(self, node: str) -> None:
+    def freeze(self, node):
         self.frozen[node] = []
 
-    def thaw(self, node: str) -> None:
+    def thaw(self, node):
         for name, at_s in self.nodes[node].timers.items():
             heapq.heappush(self._timers, (at_s, name, node))
         for what, load in self.frozen.pop(node):
@@ -205,7 +194,7 @@ class Party:
 
     # -- time --------------------------------------------------------------------------------------
 
-    def run(self, seconds: float) -> "Party":
+    def run(self, seconds):
         """Lets so much time pass."""
         end_s = self.now + seconds
         while True:
@@ -224,7 +213,7 @@ class Party:
         self.now = end_s
         return self
 
-    def _next_timer(self) -> tuple[float, str, str]:
+    def _next_timer(self):
         while self._timers:
             at_s, name, node = self._timers[0]
             if node not in self.frozen and self.nodes[node].timers.get(name) == at_s:
@@ -232,7 +221,7 @@ class Party:
             heapq.heappop(self._timers)
         return np.inf, "", ""
 
-    def _happen(self, what: tuple[str, ...], load: Any) -> None:
+    def _happen(self, what, load):
         kind, a, b = what
         if not self.nodes[b].is_up:
             return
@@ -247,7 +236,7 @@ class Party:
         else:
             self._do(b, lambda m: m.hear(a, load))
 
-    def _do(self, node: str, what: Any) -> Any:
+    def _do(self, node, what):
         at = self.nodes[node]
         at.core.now = self.now
         result = what(at.membership)
@@ -267,29 +256,29 @@ class Party:
             at.changes.append((self.now, change.node, change.after.state))
         return result
 
-    def tell(self, node: str, what: Any) -> Any:
+    def tell(self, node, what):
         """Something happens to a node now."""
         return self._do(node, what)
 
     # -- what is seen ------------------------------------------------------------------------------
 
-    def up(self) -> list[str]:
+    def up(self):
         return [node for node, at in self.nodes.items() if at.is_up]
 
-    def states(self, node: str) -> dict[str, str]:
+    def states(self, node):
         """What all others that are up believe of a member."""
         rows = {at: self.nodes[at].membership.row(node) for at in self.up() if at != node}
         return {at: "unknown" if row is None else row.state for at, row in rows.items()}
 
-    def believed(self, node: str) -> set[str]:
+    def believed(self, node):
         return set(self.states(node).values())
 
-    def is_agreed(self) -> bool:
+    def is_agreed(self):
         """Whether all that are up have the same table."""
         tables = [tuple(self.nodes[node].membership.rows()) for node in self.up()]
         return all(table == tables[0] for table in tables)
 
-    def deaths(self) -> list[tuple[float, str, str]]:
+    def deaths(self):
         """When who took whom for dead."""
         return sorted(
             (at_s, node, who)

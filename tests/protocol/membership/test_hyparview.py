@@ -1,8 +1,6 @@
 """HyParView between a few machines, without sockets."""
 
-from collections.abc import Sequence
 from itertools import combinations
-from typing import Any
 
 import numpy as np
 import pytest
@@ -36,7 +34,7 @@ FULL = list(combinations("abcd", 2))
 """Every active view is full."""
 
 
-def is_accepted(party: Viewers, caller: str, request: Join | Neighbor) -> bool:
+def is_accepted(party, caller, request):
     (reply,) = (one for one in party.call("a", caller, request) if isinstance(one, NeighborReply))
     return reply.is_accepted
 
@@ -131,7 +129,7 @@ def test_no_order_of_messages_breaks_a_node(seed):
     party, rng = Viewers(FULL), np.random.default_rng(seed)
     names = [*"abcd", *(f"x{i}" for i in range(50))]
 
-    def any_of(choices: Sequence[Any]) -> Any:
+    def any_of(choices):
         return choices[rng.integers(len(choices))]
 
     for step in range(600):

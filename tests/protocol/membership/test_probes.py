@@ -1,10 +1,7 @@
 """Who is asked for help, and what comes of it; one node among others that are played."""
 
-from collections.abc import Collection, Sequence
-
 import pytest
 
-from p2pgan.protocol.core import Core
 from p2pgan.protocol.membership.probes import (
     HEALTH_MAX,
     MAX_FAVOURS,
@@ -13,7 +10,7 @@ from p2pgan.protocol.membership.probes import (
     Probes,
 )
 from p2pgan.protocol.membership.table import MemberTable, RumorQueues
-from p2pgan.protocol.messages import Ask, Member, Ping, Pong, Talk
+from p2pgan.protocol.messages import Ask, Member, Ping, Pong
 from p2pgan.protocol.settings import PRESETS, MembershipSettings
 from tests.protocol.membership.party import Party, complete, names
 
@@ -23,9 +20,9 @@ PEERS = names(6)[1:]
 class Desk:
     """The probes of `n000`; what it says is kept, and reaches those who are linked."""
 
-    def __init__(self) -> None:
-        self.core: Core = Party(complete(6)).nodes["n000"].core
-        self.said: list[tuple[str, Talk]] = []
+    def __init__(self):
+        self.core = Party(complete(6)).nodes["n000"].core
+        self.said = []
         self.linked = {*PEERS}
         table = MemberTable(Member(node=node) for node in names(6))
         settings = MembershipSettings(
@@ -37,22 +34,22 @@ class Desk:
             self.probes.heard(peer)
         self.core.now = 1.0
 
-    def say(self, peer: str, message: Talk) -> bool:
+    def say(self, peer, message):
         if peer in self.linked:
             self.said.append((peer, message))
         return peer in self.linked
 
-    def neighbors(self) -> Sequence[str]:
+    def neighbors(self):
         return PEERS
 
-    def around(self, member: str) -> Collection[str]:
+    def around(self, member):
         return {*names(6)} - {member}
 
-    def take(self, kind: type[Talk]) -> list[tuple[str, Talk]]:
+    def take(self, kind):
         said, self.said = self.said, []
         return [(peer, message) for peer, message in said if isinstance(message, kind)]
 
-    def silent_after(self, seconds: float) -> list[str]:
+    def silent_after(self, seconds):
         self.core.now += seconds
         silent = self.probes.silent()
         self.probes.validate_all()

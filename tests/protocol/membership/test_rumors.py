@@ -1,11 +1,9 @@
 """What is told to whom, and when tables go."""
 
-from collections.abc import Collection, Sequence
-
 import pytest
 
 from p2pgan.protocol.membership.table import PARTS_AT_ONCE, SPARE, MemberTable, RumorQueues
-from p2pgan.protocol.messages import MAX_RUMORS, Member, Rumors, Talk
+from p2pgan.protocol.messages import MAX_RUMORS, Member, Rumors
 from p2pgan.protocol.settings import PRESETS, MembershipSettings
 from tests.protocol.membership.party import Party, complete, names
 
@@ -15,9 +13,9 @@ PEERS = names(9)[1:]
 class Desk:
     """The news of `n000`, whose neighbors are all linked with each other."""
 
-    def __init__(self, members: int = 9) -> None:
+    def __init__(self, members=9):
         self.core = Party(complete(9)).nodes["n000"].core
-        self.said: list[tuple[str, Rumors]] = []
+        self.said = []
         self.linked = {*PEERS}
         self.table = MemberTable(Member(node=node) for node in names(members))
         settings = MembershipSettings(
@@ -25,19 +23,19 @@ class Desk:
         )
         self.news = RumorQueues(self.core, settings, self, self.table)
 
-    def say(self, peer: str, message: Talk) -> bool:
+    def say(self, peer, message):
         if peer in self.linked:
             assert isinstance(message, Rumors)
             self.said.append((peer, message))
         return peer in self.linked
 
-    def neighbors(self) -> Sequence[str]:
+    def neighbors(self):
         return PEERS
 
-    def around(self, member: str) -> Collection[str]:
+    def around(self, member):
         return {*names(9)} - {member}
 
-    def flush(self, seconds: float = 0.0) -> list[tuple[str, Rumors]]:
+    def flush(self, seconds=0.0):
         self.core.now += seconds
         self.news.flush()
         self.news.validate_all()

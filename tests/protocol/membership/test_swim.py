@@ -362,7 +362,7 @@ def test_a_stranger_with_a_place_comes_and_one_without_does_not():
 # -- hostile rows ----------------------------------------------------------------------------------
 
 
-def rumored(party: Party, at: str, *rows: Member) -> None:
+def rumored(party, at, *rows):
     rumors = Rumors(clock=1, rows=rows)
     party.tell(at, lambda m: m.hear("n001", rumors))
 

@@ -1,7 +1,5 @@
 """Rows join in one way, whatever the order; the digest follows."""
 
-from typing import Any
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -22,8 +20,8 @@ from p2pgan.protocol.settings import PRESETS
 from tests.protocol.membership.party import Party, ring
 
 
-def rows(node: str = "n") -> st.SearchStrategy[Member]:
-    few: Any = st.sampled_from
+def rows(node="n"):
+    few = st.sampled_from
     return st.builds(
         Member,
         node=st.just(node),
@@ -36,7 +34,7 @@ def rows(node: str = "n") -> st.SearchStrategy[Member]:
     )
 
 
-def clean(row: Member) -> Member:
+def clean(row):
     return joined(row, row)
 
 
@@ -65,7 +63,7 @@ def test_within_an_incarnation_states_only_go_on_and_nothing_known_is_lost():
 
 
 def test_those_who_suspect_are_counted_once_and_the_dead_have_none():
-    def suspect(*by: str) -> Member:
+    def suspect(*by):
         return Member(node="n", state="suspect", by=by)
 
     assert joined(suspect("a", "b"), suspect("b")).by == ("a", "b")

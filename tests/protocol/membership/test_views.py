@@ -6,7 +6,7 @@ from p2pgan.protocol.settings import ViewSettings
 from tests.protocol.viewers import contact
 
 
-def views(passive: str = "") -> PartialViews:
+def views(passive=""):
     made = PartialViews("u", ViewSettings(active=2, passive=3), lambda nodes: nodes)
     made.learn(map(contact, passive))
     return made

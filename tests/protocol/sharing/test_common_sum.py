@@ -2,7 +2,6 @@
 
 import dataclasses
 from itertools import combinations
-from typing import Any
 
 import pytest
 
@@ -17,7 +16,7 @@ from tests.protocol.sharing.sharers import COMPLETE, RING, Sharers, common, sum_
 
 @pytest.mark.parametrize("edges", [COMPLETE, RING])
 @pytest.mark.parametrize("seed", range(3))
-def test_everybody_gets_the_sum_of_all(edges: Any, seed: int) -> None:
+def test_everybody_gets_the_sum_of_all(edges, seed):
     party = Sharers(edges, seed=seed)
     party.start()
     party.settle()
@@ -29,7 +28,7 @@ def test_everybody_gets_the_sum_of_all(edges: Any, seed: int) -> None:
         assert party.members[node].kinds("statistics_shared") == [{"nodes": len(nodes)}]
 
 
-def test_who_has_too_few_images_gives_none_and_knows_the_sum() -> None:
+def test_who_has_too_few_images_gives_none_and_knows_the_sum():
     party = Sharers(RING, alone="c")
     party.start()
     party.settle()
@@ -38,7 +37,7 @@ def test_who_has_too_few_images_gives_none_and_knows_the_sum() -> None:
     assert not party.keys["c"]
 
 
-def test_two_make_no_sum() -> None:
+def test_two_make_no_sum():
     party = Sharers(COMPLETE, alone="c")
     party.start()
     party.settle()
@@ -46,7 +45,7 @@ def test_two_make_no_sum() -> None:
     assert not any(party.keys.values())
 
 
-def test_who_hears_through_a_single_neighbor_gives_none() -> None:
+def test_who_hears_through_a_single_neighbor_gives_none():
     party = Sharers((*COMPLETE, ("c", "d")))
     party.start()
     party.settle()
@@ -54,7 +53,7 @@ def test_who_hears_through_a_single_neighbor_gives_none() -> None:
         party.check(node, "abc")
 
 
-def test_who_comes_later_knows_the_sum_and_stays_out_of_it() -> None:
+def test_who_comes_later_knows_the_sum_and_stays_out_of_it():
     party = Sharers(tuple(combinations("abcd", 2)), wait_s=1.0)
     party.start(*"abc")
     party.settle(until=lambda: all(party.common(node).totals for node in "abc"))
@@ -64,7 +63,7 @@ def test_who_comes_later_knows_the_sum_and_stays_out_of_it() -> None:
         party.check(node, "abc")
 
 
-def test_three_that_come_later_make_a_sum_of_their_own() -> None:
+def test_three_that_come_later_make_a_sum_of_their_own():
     party = Sharers(tuple(combinations("abcdef", 2)), wait_s=1.0)
     party.start(*"abc")
     party.settle(until=lambda: all(party.common(node).totals for node in "abc"))
@@ -74,11 +73,11 @@ def test_three_that_come_later_make_a_sum_of_their_own() -> None:
         party.check(node, "abc", "def")
 
 
-def parts_of(party: Sharers, node: str) -> int:
+def parts_of(party, node):
     return len(party.common(node)._parts)
 
 
-def test_who_comes_amid_it_is_in_it() -> None:
+def test_who_comes_amid_it_is_in_it():
     """Masked sums for one roster are out, and no key: all begin anew."""
     party = Sharers(tuple(combinations("abcd", 2)), wait_s=1.0)
     party.start(*"abc")
@@ -94,7 +93,7 @@ def test_who_comes_amid_it_is_in_it() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_who_is_started_again_before_it_tells_its_key_tells_it_then(seed: int) -> None:
+def test_who_is_started_again_before_it_tells_its_key_tells_it_then(seed):
     party = Sharers(RING, seed=seed, iterations=400)
     party.start()
     party.settle(until=lambda: sum(map(len, party.keys.values())) == 2)
@@ -112,7 +111,7 @@ def test_who_is_started_again_before_it_tells_its_key_tells_it_then(seed: int) -
         assert total.data == sum_of("abcde")
 
 
-def test_who_goes_on_from_a_checkpoint_knows_the_sum_and_gives_nothing_more() -> None:
+def test_who_goes_on_from_a_checkpoint_knows_the_sum_and_gives_nothing_more():
     party = Sharers(COMPLETE, checkpoint_every=1)
     party.start()
     party.settle()
@@ -126,7 +125,7 @@ def test_who_goes_on_from_a_checkpoint_knows_the_sum_and_gives_nothing_more() ->
     assert not any(isinstance(one, do.Describe) for one in told)
 
 
-def test_two_scorers_refuse_each_other_and_one_that_shares_none_gets_along() -> None:
+def test_two_scorers_refuse_each_other_and_one_that_shares_none_gets_along():
     party = Sharers(tuple(combinations("abcde", 2)), scorers={"d": "mnist", "e": ""}, iterations=10)
     party.start()
     party.settle()
@@ -138,7 +137,7 @@ def test_two_scorers_refuse_each_other_and_one_that_shares_none_gets_along() -> 
     assert {fields["peer"] for fields in party.members["e"].kinds("peer_joined")} == {*"abcd"}
 
 
-def test_who_has_said_that_it_shares_nothing_is_not_heard() -> None:
+def test_who_has_said_that_it_shares_nothing_is_not_heard():
     party = Sharers(COMPLETE, scorers={"c": ""})
     party.start()
     party.settle(until=lambda: party.common("a")._neighborhood.links["c"].is_ready)
@@ -150,8 +149,8 @@ def test_who_has_said_that_it_shares_nothing_is_not_heard() -> None:
     ("state", "is_left_out"), [("dead", True), ("left", True), ("suspect", False)]
 )
 def test_a_silent_node_is_left_out_of_the_sum_only_once_it_is_dead_or_has_left(
-    monkeypatch: pytest.MonkeyPatch, state: Any, is_left_out: bool
-) -> None:
+    monkeypatch, state, is_left_out
+):
     party = Sharers(tuple(combinations("abcd", 2)))
     party.start()
     party.settle(until=lambda: not party.steps())  # all are ready, and none has masked its sums

@@ -1,8 +1,5 @@
 """The common sum where there is a coordinator, which has no images and hears all that is said."""
 
-from collections.abc import Callable
-from typing import Any
-
 import numpy as np
 import pytest
 
@@ -18,14 +15,14 @@ COORDINATOR = "coordinator"
 class SharingStar(Star):
     """Workers that share statistics through their coordinator."""
 
-    def __init__(self, workers: int, system: str, **choices: Any) -> None:
-        self.totals: dict[str, tuple[do.Total, ...]] = {}
-        self.told: set[str] = set()
+    def __init__(self, workers, system, **choices):
+        self.totals = {}
+        self.told = set()
         """Workers whose key the coordinator knows."""
         super().__init__(workers, system, **{"iterations": 60, **choices})
         self.work_s = {do.Train: 10.0, do.Criticise: 5.0}
 
-    def _settings(self, node: str, state: bytes = b"") -> Any:
+    def _settings(self, node, state=b""):
         is_hub = node == COORDINATOR
         again = f"{self.boots + 1:08d}-{node}"
         shared = common(node, gives=not is_hub, boot=again, ways=1, is_hub=is_hub)
@@ -34,19 +31,19 @@ class SharingStar(Star):
         object.__setattr__(settings.identity, "scorer", "digits")
         return settings
 
-    def _finish_work(self, node: str) -> None:
+    def _finish_work(self, node):
         work = self.members[node].work
         if isinstance(work, do.Score):
             self.totals[node] = work.totals
         super()._finish_work(node)
 
-    def _finish_other(self, node: str, member: Any, work: Any) -> None:
+    def _finish_other(self, node, member, work):
         if isinstance(work, do.Describe):
             self.tell(node, ev.Described(sums=words_of(node).tobytes()))
         else:
             super()._finish_other(node, member, work)
 
-    def _obey(self, node: str, member: Any, instruction: do.Instruction) -> None:
+    def _obey(self, node, member, instruction):
         if isinstance(instruction, do.Send) and isinstance(instruction.message, Summing):
             self.told |= {row.node for row in instruction.message.rows if row.key}
         super()._obey(node, member, instruction)
@@ -65,7 +62,7 @@ def test_a_coordinator_without_images_knows_the_sum_of_its_workers(system):
     assert total.data == sum_of(total.nodes)
 
 
-def until_known(star: SharingStar) -> Callable[[], bool]:
+def until_known(star):
     return lambda: bool(star.members[COORDINATOR].machine.totals())
 
 

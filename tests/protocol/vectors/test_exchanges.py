@@ -2,7 +2,6 @@
 
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -11,14 +10,14 @@ from hypothesis import strategies as st
 from p2pgan.mixing.averaging import SumWeights
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.core import Core
-from p2pgan.protocol.frames import Arrival, VectorError, split
+from p2pgan.protocol.frames import VectorError, split
 from p2pgan.protocol.links.handshake import Identity, Link
-from p2pgan.protocol.messages import Nets, Purpose, VectorAck
+from p2pgan.protocol.messages import VectorAck
 from p2pgan.protocol.settings import LastStepSettings, PeerSettings
 from p2pgan.protocol.vectors.exchanges import MAX_UNACKNOWLEDGED, Exchanges, Parcel
 
-G: Nets = ("G",)
-D: Nets = ("D",)
+G = ("G",)
+D = ("D",)
 
 
 @pytest.fixture
@@ -26,7 +25,7 @@ def core():
     return core_of_a()
 
 
-def core_of_a() -> Core:
+def core_of_a():
     settings = PeerSettings(
         identity=Identity(node="A", run="run", architecture="same", boot="0123456789"),
         neighbors=("B", "C"),
@@ -45,17 +44,17 @@ def exchanges(core):
     return Exchanges(core, core.settings)
 
 
-def link(peer: str = "B") -> Link:
+def link(peer="B"):
     return Link(peer=peer, route=peer.encode(), boot="theirs-and-more")
 
 
-def order(counter: int, nets: Nets = G) -> do.SendVector:
+def order(counter, nets=G):
     """To send a vector from B."""
     exchange = f"B.theirs-a.{counter}"
     return do.SendVector(peer="A", exchange=exchange, nets=nets, round=counter, clock=0)
 
 
-def feed(exchanges: Exchanges, counter: int, nets: Nets = G, *, upto: int = 99) -> Arrival | None:
+def feed(exchanges, counter, nets=G, *, upto=99):
     """A vector from B in chunks of one number; the first `upto` of them."""
     data = bytes(8 if nets == G else 4)
     arrival = None
@@ -67,7 +66,7 @@ def feed(exchanges: Exchanges, counter: int, nets: Nets = G, *, upto: int = 99) 
     return arrival
 
 
-def records(core: Core) -> list[tuple[str, Any]]:
+def records(core):
     """Kind and reason of each record."""
     taken = [i for i in core.take() if isinstance(i, do.Record)]
     return [(record.kind, record.fields.get("reason")) for record in taken]
@@ -193,7 +192,7 @@ def test_closing_accounts_for_everything(core, exchanges):
 
 # -- what lasts ------------------------------------------------------------------------------------
 
-BOTH: Nets = ("G", "D")
+BOTH = ("G", "D")
 
 
 @pytest.fixture
@@ -201,7 +200,7 @@ def lasting(core):
     return lasting_of(core)
 
 
-def lasting_of(core: Core) -> Exchanges:
+def lasting_of(core):
     """Of a node that exchanges mass, averages in the end, and refuses round 9."""
     settings = core.settings
     assert isinstance(settings, PeerSettings)
@@ -217,13 +216,7 @@ def lasting_of(core: Core) -> Exchanges:
     return Exchanges(core, weighed, lambda arrival: "busy" if arrival.round == 9 else "")
 
 
-def push(
-    exchanges: Exchanges,
-    counter: int,
-    only: slice = slice(None),
-    round: int = 1,
-    purpose: Purpose = "mass",
-) -> bool:
+def push(exchanges, counter, only=slice(None), round=1, purpose="mass"):
     """Some chunks of a piece of mass from B; whether it is now taken."""
     order = do.SendVector(
         peer="A",
@@ -242,7 +235,7 @@ def push(
     return arrival is not None
 
 
-def answers(core: Core) -> list[str]:
+def answers(core):
     """What was told the sender, and what was recorded of it."""
     told = []
     for instruction in core.take():
@@ -356,7 +349,7 @@ def test_whatever_chunks_come_mass_is_decided_about_once(parts):
     """A peer that sends anything in any order makes errors of its own, and gets one answer."""
     core = core_of_a()
     exchanges = lasting_of(core)
-    decided: dict[str, bool] = {}
+    decided = {}
     for counter, part, is_mass in parts:
         with suppress(VectorError):
             push(exchanges, 2 * counter + is_mass, part, purpose="mass" if is_mass else "average")
@@ -369,7 +362,7 @@ def test_whatever_chunks_come_mass_is_decided_about_once(parts):
                     assert decided.setdefault(ack.exchange, ack.accepted) == ack.accepted
 
 
-def is_mass_of(reply: do.Reply) -> bool:
+def is_mass_of(reply):
     """Odd numbers are those of mass."""
     assert isinstance(reply.message, VectorAck)
     return reply.message.exchange[-1] in "13579"

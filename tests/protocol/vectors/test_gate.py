@@ -2,9 +2,7 @@
 
 import ast
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -15,7 +13,7 @@ from hypothesis import strategies as st
 import p2pgan.protocol
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.frames import Arrival, VectorError, split
+from p2pgan.protocol.frames import VectorError, split
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.links.handshake import MAX_FAULTS, Identity
@@ -38,10 +36,10 @@ from p2pgan.protocol.vectors.gate import (
     reason_of,
 )
 
-REPLAYS: Final = 10_000
+REPLAYS = 10_000
 
 
-def large(arrival: Arrival, round: int) -> str:
+def large(arrival, round):
     """What a shell hands in, in short."""
     del round
     return "norm" if np.abs(np.frombuffer(arrival.data, "<f4")).max() > 100 else ""
@@ -50,7 +48,7 @@ def large(arrival: Arrival, round: int) -> str:
 class Node:
     """Machine A in its first round; B is its neighbor."""
 
-    def __init__(self, state: bytes = b"") -> None:
+    def __init__(self, state=b""):
         self.machine = PeerMachine(
             PeerSettings(
                 identity=Identity(node="A", run="run", architecture="same", boot="ours"),
@@ -67,40 +65,40 @@ class Node:
             )
         )
         self.now = 0.0
-        self.done: list[do.Instruction] = []
+        self.done = []
         self.tell(ev.Started())
 
-    def tell(self, *events: ev.Event) -> None:
+    def tell(self, *events):
         for event in events:
             self.now += 0.01
             self.done += self.machine.handle(event, self.now)
 
-    def told(self, kind: str) -> list[Any]:
+    def told(self, kind):
         """Fields of all records of a kind."""
         found = [i for i in self.done if isinstance(i, do.Record) and i.kind == kind]
         return [record.fields for record in found]
 
-    def state(self) -> bytes:
+    def state(self):
         """What it saves amid its round."""
         self.tell(ev.CheckpointRequested(), ev.TrainingDone(iterations=1))
         (save,) = (i for i in self.done if isinstance(i, do.Save))
         return save.state
 
-    def mixed(self) -> list[do.Mix]:
+    def mixed(self):
         """What it mixes at the end of its round."""
         (train,) = (i for i in self.done if isinstance(i, do.Train))
         self.tell(ev.TrainingDone(iterations=train.iterations))
         return [i for i in self.done if isinstance(i, do.Mix)]
 
 
-def hello(run: str = "run") -> ev.Received:
+def hello(run="run"):
     message = Hello(
         clock=1, protocol=PROTOCOL_VERSION, run=run, node="B", architecture="same", boot="theirs00"
     )
     return ev.Received(route=b"route", message=message)
 
 
-def exchange(values: np.ndarray, number: int = 1, **changes: Any) -> Sequence[ev.Received]:
+def exchange(values, number=1, **changes):
     """A vector of B's, in three pieces."""
     order = SendVector(
         **{
@@ -124,7 +122,7 @@ def exchange(values: np.ndarray, number: int = 1, **changes: Any) -> Sequence[ev
     ]
 
 
-GOOD: Final = np.linspace(-1, 1, 30)
+GOOD = np.linspace(-1, 1, 30)
 
 
 def test_a_good_vector_is_mixed():
@@ -169,7 +167,7 @@ def test_exchanges_of_another_run_are_not_heard():
     assert node.machine.statistics().refusals == {"run": 100}
 
 
-def spoilt(**changes: Any) -> Callable[[int], Iterator[ev.Received]]:
+def spoilt(**changes):
     """A vector with something wrong, for each number."""
     values = changes.pop("values", GOOD)
     return lambda number: iter(exchange(values, number, **dict(changes)))

@@ -1,7 +1,6 @@
 """Vectors in doubt: repeated until somebody decides, and then never more."""
 
 from itertools import pairwise
-from typing import Any
 
 import pytest
 
@@ -34,10 +33,9 @@ def party():
     return party
 
 
-def doubts_of(party: Party) -> Retransmitter:
-    machine: Any = party.members["A"].machine
-    found: Retransmitter = machine._trade._doubts
-    return found
+def doubts_of(party):
+    machine = party.members["A"].machine
+    return machine._trade._doubts
 
 
 def test_waits_double_up_to_a_limit(party):

@@ -1,12 +1,10 @@
 """Lockstep exchanges in which nodes mix one by one, against loops, and as runs."""
 
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.config.exchange import SwapConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
@@ -15,23 +13,22 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.mixing.averaging import mix, mixing_rows
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.schema import FaultInjected, Scores, VectorMixed
 from p2pgan.sim.lockstep.exchange import Attackers, NodewiseExchange, OwnStates
-from p2pgan.types import NETS, Net
+from p2pgan.types import NETS
 from tests.sim.lockstep.untrained import small_plan
 
 ARRIVALS = [[1], [], [0, 3], [2]]
 CLIPPED = RobustConfig(generator="clipped-gossip")
 
 
-def experiment_of(**settings: Any) -> LoadedPlan:
+def experiment_of(**settings):
     return prepare(RunConfig(nodes=4, device="cpu", **settings), Path("no-data-needed"))
 
 
-def networks(experiment: LoadedPlan) -> dict[Net, Tensor]:
+def networks(experiment):
     rng = np.random.default_rng(0)
     sizes = {net: experiment.exchanged_size(net) for net in NETS}
     return {
@@ -75,7 +72,7 @@ def test_a_node_that_gives_a_discriminator_away_may_lie_and_who_keeps_it_does_no
 @pytest.mark.slow
 def test_in_a_run_a_swapped_lie_arrives(simulated):
     """The only other node gets nothing but it."""
-    settings: dict[str, Any] = {"algorithm": "gossip-swap", "nodes": 2, "iterations": 1}
+    settings = {"algorithm": "gossip-swap", "nodes": 2, "iterations": 1}
     attack = AttackConfig(kind="scaled", strength=0.0, members=("1",))
     finished = simulated(attack=attack, swap=SwapConfig(kept=0.0), **settings)
     discriminator = load(finished.directory.checkpoint("0"), model("mlp-digits")).vectors["D"]
@@ -107,7 +104,7 @@ def test_a_run_says_who_was_hostile_and_scores_the_others(simulated):
 
 
 def test_several_processes_are_refused(simulated, room):
-    def run(ranks: Any) -> None:
+    def run(ranks):
         simulated("ranks", ranks=ranks, robust=CLIPPED)
 
     with pytest.raises(ConfigError, match="all nodes in one process"):

@@ -1,7 +1,5 @@
 """The records of a lockstep exchange."""
 
-from typing import Any
-
 import msgspec
 import numpy as np
 from scipy.sparse import csr_array
@@ -14,13 +12,13 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
-from p2pgan.sim.lockstep.exchange import Entry, ExchangeLog
+from p2pgan.sim.lockstep.exchange import ExchangeLog
 from p2pgan.types import NETS
 
 NODES = ("a", "b", "c")
 
 
-def rows(entries: list[Entry]) -> list[tuple[str, str, str, Any]]:
+def rows(entries):
     """Node, kind, peer and weight of each entry."""
     return [
         (node, type(body).__name__, body.peer, getattr(body, "weight", None))

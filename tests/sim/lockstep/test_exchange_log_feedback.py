@@ -2,7 +2,6 @@
 
 from collections import Counter
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -17,7 +16,6 @@ from p2pgan.record import schema
 from p2pgan.record.reader import read
 from p2pgan.record.traffic import measure
 from p2pgan.sim.lockstep.exchange import FeedbackRequests
-from p2pgan.sim.output import Finished
 
 NODES, ITERATIONS, EVERY = 4, 6, 3
 IMAGES, LOGITS = 4 * 16 * 64, 4 * 16
@@ -26,7 +24,7 @@ IMAGES, LOGITS = 4 * 16 * 64, 4 * 16
 
 @pytest.fixture
 def asking(simulated):
-    def run(name: str = "run", **settings: Any) -> Finished:
+    def run(name="run", **settings):
         defaults = {
             "algorithm": "gossip-feedback",
             "nodes": NODES,
@@ -43,7 +41,7 @@ def asking(simulated):
 def test_images_and_answers_are_counted(asking):
     """Two neighbors are asked in every iteration; generators go on their way as well."""
     finished = asking()
-    sent: Counter[str] = Counter()
+    sent = Counter()
     for record in read(finished.directory.events):
         if isinstance(record.body, schema.Traffic):
             sent.update({kind: tally.payload_bytes for kind, tally in record.body.sent.items()})

@@ -1,18 +1,15 @@
 """Exchanges of rounded networks in lockstep: those of the wire, computed for all nodes at once."""
 
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig, SwapConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.mixing.averaging import copying_rows, mixing_rows
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.exchange import LossyExchange
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
@@ -20,18 +17,18 @@ from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 ARRIVALS = [[1], [0, 2], [], [2]]
 
 
-def experiment_of(**settings: Any) -> LoadedPlan:
+def experiment_of(**settings):
     return prepare(RunConfig(nodes=4, device="cpu", **settings), Path("no-data-needed"))
 
 
-def networks(experiment: LoadedPlan) -> Tensor:
+def networks(experiment):
     rng = np.random.default_rng(0)
     values_NE = rng.normal(0, 0.1, (4, experiment.exchanged_size("D"))).astype(np.float32)
     values_NE[:, 2 * experiment.model.discriminator.size :] **= 2
     return torch.from_numpy(values_NE)
 
 
-def lossy(experiment: LoadedPlan) -> LossyExchange:
+def lossy(experiment):
     return LossyExchange(experiment, RankNodes(Ranks(Alone()), 4))
 
 
@@ -95,7 +92,7 @@ def test_two_ranks_tell_each_other_what_one_process_does(room):
     for _ in range(3):
         alone.mix("D", mixing_rows(ARRIVALS), wanted_NE, ARRIVALS)
 
-    def play(ranks: Ranks) -> Tensor:
+    def play(ranks):
         shares = RankNodes(ranks, 4)
         own_OE, mixed = vectors_NE[list(shares.own)], LossyExchange(experiment, shares)
         for _ in range(3):

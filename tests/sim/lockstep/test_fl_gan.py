@@ -2,15 +2,12 @@
 
 import sys
 from collections import Counter
-from collections.abc import Callable
 from functools import cache
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.config.exchange import ExchangeConfig, FederatedConfig
 from p2pgan.config.robust import RobustConfig
@@ -18,26 +15,22 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.schema import NodeStopped, RoundFinished, Scores, VectorMixed
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.fl_gan import Federation
-from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
-from p2pgan.types import NETS, Net
+from p2pgan.types import NETS
 from tests.sim.finished import bodies
 from tests.sim.lockstep.untrained import all_nodes, levels, shift, small_plan, zeros
 
 pytestmark = pytest.mark.slow
 
-Simulate = Callable[..., Finished]
-RoomOf = Callable[[int], Any]
 
 PAIR = model("mlp-digits")
 NODES, ROUNDS, EVERY = 5, 4, 3
 
-SETTINGS: dict[str, Any] = {
+SETTINGS = {
     "algorithm": "fl-gan",
     "nodes": NODES,
     "iterations": ROUNDS * EVERY,
@@ -49,10 +42,8 @@ SETTINGS: dict[str, Any] = {
 TOLERANCE = 1e-6
 """Root mean square over a network: the mean of float32 in another order. Steps are 1e-3."""
 
-Case = tuple[float, str, float, str]
-"""Fraction, weighting, momentum, and what becomes of Adam's moments."""
 
-CASES: list[Case] = [
+CASES = [
     (0.6, "samples", 0.0, "stay"),
     (0.6, "samples", 0.7, "travel"),
     (0.4, "uniform", 0.7, "stay"),
@@ -61,14 +52,14 @@ CASES: list[Case] = [
 ]
 
 
-def settings_of(case: Case) -> dict[str, Any]:
+def settings_of(case):
     fraction, weighting, momentum, moments = case
-    fl: Any = {"fraction": fraction, "weighting": weighting, "momentum": momentum}
-    exchange: Any = {"moments": moments}
+    fl = {"fraction": fraction, "weighting": weighting, "momentum": momentum}
+    exchange = {"moments": moments}
     return SETTINGS | {"fl": FederatedConfig(**fl), "exchange": ExchangeConfig(**exchange)}
 
 
-def chosen_rounds(fraction: float, rounds: int = ROUNDS) -> list[list[int]]:
+def chosen_rounds(fraction, rounds=ROUNDS):
     """The selection by its definition."""
     rng = stream(SETTINGS["seed"], EVERYONE, "selection")
     number = max(1, round(fraction * NODES))
@@ -76,12 +67,12 @@ def chosen_rounds(fraction: float, rounds: int = ROUNDS) -> list[list[int]]:
 
 
 @cache
-def experiment_of(case: Case) -> LoadedPlan:
+def experiment_of(case):
     return prepare(RunConfig(**settings_of(case), device="cpu"), Path())
 
 
 @cache
-def by_hand(case: Case) -> dict[Net, np.ndarray]:
+def by_hand(case):
     """The coordinator's networks at the end, with the workers as cohorts of one."""
     fraction, weighting, momentum, moments = case
     experiment = experiment_of(case)
@@ -107,16 +98,15 @@ def by_hand(case: Case) -> dict[Net, np.ndarray]:
     return {net: held[net][: PAIR.networks[net].size] for net in NETS}
 
 
-def saved(finished: Finished, node: int) -> dict[Net, Tensor]:
+def saved(finished, node):
     vectors = load(finished.directory.checkpoint(str(node)), PAIR).vectors
     return {net: vectors[net] for net in NETS}
 
 
-def run_with(engine: str, simulated: Simulate, room: RoomOf, **settings: Any) -> Finished:
+def run_with(engine, simulated, room, **settings):
     """One run by one process, by forks or by ranks."""
     if engine == "ranks":
-        finished: Finished = room(2).run(lambda ranks: simulated(ranks=ranks, **settings))[0]
-        return finished
+        return room(2).run(lambda ranks: simulated(ranks=ranks, **settings))[0]
     return simulated(**settings)
 
 

@@ -3,7 +3,6 @@
 import math
 from collections import Counter
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -24,8 +23,6 @@ from p2pgan.record.schema import (
     VectorMixed,
     VectorSent,
 )
-from p2pgan.sim.lockstep.gossip import Lockstep
-from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
 from tests.sim.finished import bodies, vectors
 from tests.sim.lockstep.untrained import Drifting, drifted, engine, levels
@@ -33,7 +30,7 @@ from tests.sim.lockstep.untrained import Drifting, drifted, engine, levels
 pytestmark = pytest.mark.slow
 
 
-SETTINGS: dict[str, Any] = {
+SETTINGS = {
     "nodes": 3,
     "iterations": 40,
     "exchange_every": 10,
@@ -73,7 +70,7 @@ def test_vectors_travel_along_edges_only(simulated):
 
 def test_every_node_tells_its_story(simulated):
     finished = simulated()
-    by_node: dict[str, list[Any]] = {}
+    by_node = {}
     for record in read(finished.directory.events):
         by_node.setdefault(record.node, []).append(record)
     assert by_node.keys() == {"", "0", "1", "2"}
@@ -152,7 +149,7 @@ def test_the_quality_is_in_the_summary_with_its_floor(simulated):
 def test_a_run_can_be_measured_more_than_once(simulated):
     """Before and after a last step, say; the summary has the last one."""
 
-    def look(simulation: Lockstep) -> None:
+    def look(simulation):
         if simulation.round == 2:
             simulation.measure()
 
@@ -163,7 +160,7 @@ def test_a_run_can_be_measured_more_than_once(simulated):
     assert finished.summary["quality"]["fid"]["max"] == max(last)
 
 
-def replayed(finished: Finished, nodes: int) -> np.ndarray:
+def replayed(finished, nodes):
     """The mass of each node by the log: who sent to whom, all weights halved or divided."""
     weights_N = np.ones(nodes)
     mixed = bodies(finished, VectorMixed)
@@ -206,7 +203,7 @@ def test_the_last_step_averages_plainly(simulated, algorithm):
 def test_a_node_that_has_hardly_moved_sends_nothing(simulated, algorithm):
     """Until the last step, in which every node sends."""
 
-    def sent(threshold: float, **settings: Any) -> list[Any]:
+    def sent(threshold, **settings):
         exchange = ExchangeConfig(threshold=threshold, fixed_points=False)
         name = f"{threshold}{settings}"
         finished = simulated(name, algorithm=algorithm, exchange=exchange, **settings)

@@ -2,7 +2,6 @@
 
 from functools import partial
 from types import SimpleNamespace
-from typing import Any
 
 import numpy as np
 import pytest
@@ -24,7 +23,6 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.sim.lockstep.exchange import ExchangeLog
-from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.last_step import Election, MeanTree
 from p2pgan.types import NETS
 from p2pgan.views.summary import summarise
@@ -50,7 +48,7 @@ def simulated(simulated):
 @pytest.mark.thinned
 def test_all_hold_one_pair_of_the_training(simulated, algorithm, draw):
     exchange = ExchangeConfig(draw=draw)  # type: ignore[arg-type]
-    settings: dict[str, Any] = {"algorithm": algorithm, "exchange": exchange, "nodes": 4}
+    settings = {"algorithm": algorithm, "exchange": exchange, "nodes": 4}
     plain = simulated("plain", **settings)
     final = simulated("final", final="agree", **settings)
     told = final.summary["final"]
@@ -95,15 +93,15 @@ def test_every_pair_ends_somewhere_and_is_counted(simulated):
 
 def test_books_stay_at_home_while_pairs_are_judged(simulated, monkeypatch):
     """As between daemons: counting begins when all votes are given."""
-    judges: dict[int, set[str]] = {}
+    judges = {}
 
-    def look(simulation: Lockstep) -> None:
+    def look(simulation):
         judges[simulation.last_rounds] = {vote.judge for vote in books[0]} if books else set()
 
-    books: list[Book] = []
+    books = []
     init = Book.__init__
 
-    def remember(self: Book, *args: Any) -> None:
+    def remember(self, *args):
         init(self, *args)
         books.append(self)
 
@@ -128,14 +126,14 @@ def test_averaging_ends_nearly_equal(simulated, algorithm):
 
 @pytest.mark.parametrize(("algorithm", "nodes"), [("centralised", 3), ("gossip", 1)])
 def test_a_step_that_is_not_taken_publishes_nothing(simulated, algorithm, nodes):
-    settings: dict[str, Any] = {"algorithm": algorithm, "nodes": nodes, "train": EMA}
+    settings = {"algorithm": algorithm, "nodes": nodes, "train": EMA}
     plain, final = simulated("plain", **settings), simulated("final", final="agree", **settings)
     assert final.summary["final"]["rounds"] == 0
     assert torch.equal(vectors(plain, 0)["G"], vectors(final, 0)["G"])
 
 
 def test_a_failure_in_the_step_loses_no_training(simulated, monkeypatch, tmp_path):
-    def fail(*_: Any) -> float:
+    def fail(*_):
         raise MemoryError
 
     plain = simulated("plain")
@@ -148,7 +146,7 @@ def test_a_failure_in_the_step_loses_no_training(simulated, monkeypatch, tmp_pat
 
 
 def test_an_interrupted_averaging_is_scored_as_it_is_saved(simulated):
-    def interrupt(simulation: Lockstep) -> None:
+    def interrupt(simulation):
         if simulation.last_rounds == 2:
             raise KeyboardInterrupt
 
@@ -161,7 +159,7 @@ def test_an_interrupted_averaging_is_scored_as_it_is_saved(simulated):
 
 @pytest.mark.parametrize("step", ["agree", "average"])
 def test_several_ranks_take_the_same_step(simulated, room, step):
-    settings: dict[str, Any] = {
+    settings = {
         "nodes": 5,
         "final": step,
         "exchange": ExchangeConfig(draw="push", fanout=2),
@@ -180,7 +178,7 @@ def test_several_ranks_take_the_same_step(simulated, room, step):
 
 @pytest.mark.parametrize("step", ["agree", "average"])
 def test_an_interrupt_amid_the_step_keeps_what_there_is(simulated, step):
-    def interrupt(simulation: Lockstep) -> None:
+    def interrupt(simulation):
         if simulation.last_rounds == 2:
             raise KeyboardInterrupt
 
@@ -196,7 +194,7 @@ def test_an_interrupt_amid_the_step_keeps_what_there_is(simulated, step):
 
 
 def test_a_diverged_node_takes_over_from_the_others(simulated):
-    def diverge(simulation: Lockstep) -> None:
+    def diverge(simulation):
         if simulation.round == simulation.plan.rounds and not simulation.last_rounds:
             simulation.cohort.vectors["G"][1] = float("nan")
 

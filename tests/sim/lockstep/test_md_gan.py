@@ -5,7 +5,6 @@ That its networks are those of a textbook loop is shown in `test_split_textbook.
 
 import dataclasses
 from collections import Counter
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +27,6 @@ from p2pgan.plan.prepare import prepare
 from p2pgan.record import schema
 from p2pgan.record.reader import read
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
-from p2pgan.sim.output import Finished
 from p2pgan.types import COORDINATOR
 from tests.sim.finished import assert_near, bodies, saved, saved_workers
 from tests.sim.lockstep.untrained import engine
@@ -42,9 +40,9 @@ B, D = PAIR.batch_size, 64
 """Images of a batch, values of an image."""
 
 
-def parties_of(**settings: Any) -> Parties:
+def parties_of(**settings):
     """Both sides of a run of `split`."""
-    defaults: dict[str, Any] = {"algorithm": "md-gan", "nodes": 3, "device": "cpu"}
+    defaults = {"algorithm": "md-gan", "nodes": 3, "device": "cpu"}
     return Parties(prepare(RunConfig(**defaults | settings), Path("no-data-needed")))
 
 
@@ -130,9 +128,9 @@ def test_the_running_mean_is_what_is_scored_and_saved(split):
 # -- traffic -------------------------------------------------------------------------------------
 
 
-def traffic(finished: Finished, kind: str, way: str = "sent") -> dict[str, tuple[int, int]]:
+def traffic(finished, kind, way="sent"):
     """Messages and bytes of a kind by node, over the whole run."""
-    found: dict[str, tuple[int, int]] = {}
+    found = {}
     for node, body in bodies(finished, schema.Traffic):
         tally = getattr(body, way).get(kind)
         if tally is not None:
@@ -141,11 +139,11 @@ def traffic(finished: Finished, kind: str, way: str = "sent") -> dict[str, tuple
     return found
 
 
-def sent_bytes(finished: Finished, kind: str) -> int:
+def sent_bytes(finished, kind):
     return sum(size for _, size in traffic(finished, kind).values())
 
 
-def moves_of(finished: Finished) -> list[int]:
+def moves_of(finished):
     return [size for _, size in traffic(finished, "move").values()]
 
 
@@ -178,7 +176,7 @@ def test_sparse_feedback_is_values_and_positions(split):
 # -- faults --------------------------------------------------------------------------------------
 
 
-def active_by_round(finished: Finished) -> list[int]:
+def active_by_round(finished):
     """Workers that have told of losses."""
     rounds = [b.round for node, b in bodies(finished, schema.RoundFinished) if node != COORDINATOR]
     return [count for _, count in sorted(Counter(rounds).items())]
@@ -209,10 +207,10 @@ def test_lost_discriminators_are_made_again_on_idle_workers(split, moments):
 class Looking:
     """Looks at a run's insides after every round."""
 
-    def __init__(self, look: Callable[[MdGanLockstep], Any]) -> None:
+    def __init__(self, look):
         self.look, self.seen = look, list[Any]()
 
-    def __call__(self, simulation: Any) -> None:
+    def __call__(self, simulation):
         assert isinstance(simulation, MdGanLockstep)
         self.seen.append(self.look(simulation))
 
@@ -221,7 +219,7 @@ class Looking:
 
 
 def test_rules_of_staleness_differ_where_feedback_is_late(split):
-    rules: list[Any] = ["none", "delay", "parameter"]
+    rules = ["none", "delay", "parameter"]
     ends = [
         saved(
             split(rule, md=Split(asynchronous=True, staleness=rule, share=0.02, moves=False)),
@@ -257,8 +255,8 @@ def test_scores_are_of_the_coordinators_generator(split):
     assert finished.summary["consensus"]["d"] == distances[-1]
 
 
-def after(rounds: int) -> Callable[[Any], None]:
-    def on_round(simulation: Any) -> None:
+def after(rounds):
+    def on_round(simulation):
         if simulation.round == rounds:
             raise KeyboardInterrupt
 
@@ -270,7 +268,7 @@ def test_an_interrupt_within_a_round_saves_what_there_is(split, monkeypatch):
     """A second Ctrl-C does not wait for the round's end."""
     usual, calls = MdGanLockstep._learn, []
 
-    def interrupted(run: MdGanLockstep, *given: Any) -> None:
+    def interrupted(run, *given):
         calls.append(run.round)
         if len(calls) == 5:
             raise KeyboardInterrupt

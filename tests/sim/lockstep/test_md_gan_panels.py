@@ -1,13 +1,10 @@
 """Discriminators side by side: as if each were alone, left out, copied and begun anew."""
 
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.run import RunConfig
@@ -24,31 +21,31 @@ SIZE = PAIR.discriminator.size
 B = 16
 
 
-def parties(loss: str = "nonsaturating", **settings: Any) -> Parties:
-    defaults: dict[str, Any] = {"algorithm": "md-gan", "nodes": 4, "iterations": 40}
+def parties(loss="nonsaturating", **settings):
+    defaults = {"algorithm": "md-gan", "nodes": 4, "iterations": 40}
     train = TrainConfig(loss=loss, discriminator_steps=2)
     config = RunConfig(**defaults | {"train": train, "device": "cpu"} | settings)
     return Parties(prepare(config, Path("no-data-needed")))
 
 
-def panel_of(side: Parties, *slots: int) -> Panel:
+def panel_of(side, *slots):
     return Panel(side, side.network(0), slots)
 
 
-def some(count: int, seed: int) -> Fakes:
+def some(count, seed):
     """Images for so many discriminators."""
     rng = np.random.default_rng(seed)
     images = rng.uniform(-1, 1, (count, B, *PAIR.image_shape)).astype("f")
     return Fakes(torch.from_numpy(images), torch.zeros(count, B, dtype=torch.int64))
 
 
-def looks(rows: slice) -> Iterator[Tensor]:
+def looks(rows):
     rng = np.random.default_rng(7)
     while True:
         yield torch.from_numpy(rng.random((4, B), "f"))[rows]
 
 
-def play(panel: Panel, rows: slice, iterations: int = 3) -> list[Tensor]:
+def play(panel, rows, iterations=3):
     """Iterations of the discriminators in those rows of what four are given; their feedback."""
     feedback, proportions = [], looks(rows)
     for iteration in range(iterations):
@@ -64,7 +61,7 @@ def play(panel: Panel, rows: slice, iterations: int = 3) -> list[Tensor]:
     return feedback
 
 
-def assert_near(got: Tensor, wanted: Tensor) -> None:
+def assert_near(got, wanted):
     """To 1e-5, but for a few values with hardly a gradient, of which Adam makes full steps."""
     assert ((got - wanted).abs() > 1e-5).double().mean() < 1e-3
     assert (got - wanted).abs().max() < 1e-3
@@ -120,7 +117,7 @@ def test_looking_at_the_networks_changes_nothing():
     assert not torch.equal(watched.vectors(), seen)
 
 
-def moments(panel: Panel) -> Tensor:
+def moments(panel):
     """Adam's, `(N, 2P)`."""
     panel.vectors()  # takes them into the rows
     return panel._rows_NE[:, SIZE:].clone()
@@ -138,7 +135,7 @@ def test_a_discriminator_that_forgets_keeps_the_network():
     assert panel._blocks[0].critics.player.steps == 0
 
 
-def trained_panel() -> tuple[Parties, Panel]:
+def trained_panel():
     side = parties()
     panel = panel_of(side, 0, 1, 2, 3)
     play(panel, slice(0, 4))
@@ -227,7 +224,7 @@ def test_data_are_those_of_the_workers_in_turn():
     """A node that is idle draws nothing; a worker goes on where it stopped."""
     side = parties()
 
-    def data() -> WorkerData:
+    def data():
         nodes = side.plan.nodes
         places = {node: index for index, node in enumerate(nodes)}
         return WorkerData(places, side.real(nodes), side.proportions(nodes), B)

@@ -5,9 +5,7 @@ import multiprocessing
 import signal
 import sys
 import threading
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -29,26 +27,23 @@ from p2pgan.record.schema import (
 from p2pgan.results.saved import Run
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.run import simulate
-from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.output import Finished
-from p2pgan.sim.parallel.ranks import Ranks
 from p2pgan.types import NETS
 from tests.sim.finished import files, log
 
 pytestmark = pytest.mark.slow
 
 
-def timeless(finished: Finished) -> list[dict[str, Any]]:
+def timeless(finished):
     """The log without what a clock decides, and without the name of the run."""
     lines = finished.directory.events.read_text().splitlines()
-    records: list[dict[str, Any]] = [json.loads(line) for line in lines]
+    records = [json.loads(line) for line in lines]
     return [
         {key: v for key, v in record.items() if key not in ("wall", "run") and key[-2:] != "_s"}
         for record in records
     ]
 
 
-def checkpoints(finished: Finished) -> list[bytes]:
+def checkpoints(finished):
     """The vectors of all nodes; the name of the run in the files' heads is left out."""
     pair = model("mlp-digits")
     nodes = range(finished.summary["nodes"])
@@ -56,10 +51,10 @@ def checkpoints(finished: Finished) -> list[bytes]:
     return [vectors[net].numpy().tobytes() for vectors in saved for net in NETS]
 
 
-def after(rounds: int) -> Callable[[Simulation], None]:
+def after(rounds):
     """Interrupts after so many rounds."""
 
-    def on_round(simulation: Simulation) -> None:
+    def on_round(simulation):
         if simulation.round == rounds:
             raise KeyboardInterrupt
 
@@ -153,7 +148,7 @@ def test_a_signal_ends_the_run_after_its_round(tmp_path):
     told = []
     config = RunConfig(nodes=2, iterations=40, exchange_every=10, device="cpu")
 
-    def on_round(simulation: Simulation) -> None:
+    def on_round(simulation):
         if simulation.round == 2:
             signal.raise_signal(signal.SIGINT)
 
@@ -173,7 +168,7 @@ def test_a_signal_after_the_last_round_leaves_a_whole_run(simulated, monkeypatch
     """The caller still learns of the interrupt."""
     usual = getattr(Lockstep, when)
 
-    def signalled(simulation: Lockstep, *arguments: str) -> None:
+    def signalled(simulation, *arguments):
         signal.raise_signal(signal.SIGINT)
         usual(simulation, *arguments)
 
@@ -218,7 +213,7 @@ def test_the_log_is_written_round_by_round(simulated, tmp_path):
     """Who follows the log of a slow run sees each round as it ends."""
     seen = []
 
-    def look(simulation: Lockstep) -> None:
+    def look(simulation):
         records = read(tmp_path / "run/events.jsonl")
         seen.append(sum(record.kind == "round_finished" for record in records))
 
@@ -242,7 +237,7 @@ def test_what_cannot_run_writes_nothing(simulated, tmp_path, settings):
     assert files(tmp_path) == set()
 
 
-def assert_close(one: list[dict[str, Any]], other: list[dict[str, Any]]) -> None:
+def assert_close(one, other):
     """The same records in the same order, rounding apart."""
     assert len(one) == len(other)
     for a, b in zip(one, other, strict=True):
@@ -272,7 +267,7 @@ def assert_close(one: list[dict[str, Any]], other: list[dict[str, Any]]) -> None
 )
 def test_several_ranks_are_one_run(simulated, room, algorithm, count):
     """Log, networks and summary are those of one process: five nodes do not divide evenly."""
-    settings: dict[str, Any] = {
+    settings = {
         "nodes": 5,
         "algorithm": algorithm,
         "overlay": "ring",
@@ -297,7 +292,7 @@ def test_several_ranks_are_one_run(simulated, room, algorithm, count):
 @pytest.mark.parametrize("count", [2, 3])
 def test_several_ranks_measure_as_one(simulated, room, count):
     """Also where the middle rank has no node to measure."""
-    settings: dict[str, Any] = {
+    settings = {
         "nodes": 7,
         "iterations": 4,
         "algorithm": "standalone",
@@ -354,7 +349,7 @@ def test_one_generator_is_not_shared_out_nor_are_images(simulated, room, tmp_pat
 
 
 def test_an_interrupt_of_one_rank_ends_all_after_the_same_round(simulated, room):
-    def play(ranks: Ranks) -> Finished:
+    def play(ranks):
         here = after(3) if ranks.link.rank == 1 else lambda simulation: None
         return simulated(on_round=here, ranks=ranks)
 
@@ -372,7 +367,7 @@ def test_an_interrupt_of_one_rank_ends_all_after_the_same_round(simulated, room)
 def test_a_second_interrupt_amid_a_round_leaves_without_a_word(simulated, room, monkeypatch):
     """The other ranks cannot be told to save."""
 
-    def interrupted(lockstep: Lockstep) -> None:
+    def interrupted(lockstep):
         raise KeyboardInterrupt
 
     monkeypatch.setattr(Lockstep, "_play_round", interrupted)
@@ -403,14 +398,14 @@ def test_a_place_that_is_taken_is_told_by_all(simulated, room):
 @pytest.mark.parametrize("failing", [False, True])
 def test_no_worker_outlives_its_run(simulated, failing):
     """However it ends; and the run is the same as one that a single process trained."""
-    seen: list[int] = []
+    seen = []
 
-    def look(simulation: Lockstep) -> None:
+    def look(simulation):
         seen.append(len(multiprocessing.active_children()))
         if failing:
             raise RuntimeError("a callback that looks on has failed")
 
-    settings: dict[str, Any] = {"nodes": 10, "engine": EngineConfig(threads=2)}
+    settings = {"nodes": 10, "engine": EngineConfig(threads=2)}
     if failing:
         with pytest.raises(RuntimeError, match="looks on"):
             simulated("two", look, **settings)
@@ -427,7 +422,7 @@ def test_no_worker_outlives_its_run(simulated, failing):
 def test_a_lost_worker_ends_the_run_and_says_what_is_saved(simulated):
     """As after a night that ended with the memory full."""
 
-    def kill(simulation: Lockstep) -> None:
+    def kill(simulation):
         multiprocessing.active_children()[0].kill()
 
     engine = EngineConfig(threads=2, checkpoint_every=1)

@@ -3,7 +3,6 @@
 import itertools
 import math
 from datetime import UTC, datetime
-from typing import Any
 
 import numpy as np
 import pytest
@@ -28,43 +27,43 @@ class Idle(Simulation):
 
     did: tuple[str, ...] = ()
 
-    def _nodes(self) -> tuple[str, ...]:
+    def _nodes(self):
         return self.plan.nodes
 
     @property
     def generator(self):
         return self.plan.first_vectors["G"]
 
-    def _play_round(self) -> None:
+    def _play_round(self):
         self.round += 1
         self.did += (f"round {self.round}",)
 
-    def _save(self) -> None:
+    def _save(self):
         self.did += ("save",)
 
-    def _epsilon(self, node: str) -> float | None:
+    def _epsilon(self, node):
         return None
 
-    def _take_last_step(self) -> None:
+    def _take_last_step(self):
         self.did += ("last step",)
 
-    def score(self) -> None:
+    def score(self):
         self.did += ("score",)
 
-    def measure(self) -> None:
+    def measure(self):
         self.did += ("measure",)
 
-    def save(self, reason: str) -> None: ...
+    def save(self, reason): ...
 
-    def close(self) -> None: ...
+    def close(self): ...
 
 
 @pytest.fixture
 def idle(tmp_path):
     """A run of three nodes for 4 rounds, whose clock ticks a second whenever it is looked at."""
 
-    def make(records: RecordWriter | None = None, **settings: Any) -> Idle:
-        defaults: dict[str, Any] = {"nodes": 3, "iterations": 40, "exchange_every": 10}
+    def make(records=None, **settings):
+        defaults = {"nodes": 3, "iterations": 40, "exchange_every": 10}
         experiment = prepare(RunConfig(**defaults | settings), tmp_path)
         ticks = itertools.count()
         return Idle(
@@ -164,19 +163,19 @@ class Scripted(Idle):
     def generator(self):
         return torch.tensor([math.nan if self.round >= self.diverges else 0.0])
 
-    def score(self) -> None:
+    def score(self):
         super().score()
         self.scores = [Scores(fid=fid, ms=1.0, samples=5) for fid in self.fids[self.round - 1]]
         self.scored_round = self.round
 
 
-def scripted(run: Idle, fids, diverges=math.inf) -> Scripted:
+def scripted(run, fids, diverges=math.inf):
     made = Scripted(run.plan, run.rank, run.directory, None, run.time_s, run.on_round)
     made.fids, made.diverges, made.on_state = fids, diverges, note_state
     return made
 
 
-def note_state(run: Idle) -> None:
+def note_state(run):
     run.did += ("state",)
 
 

@@ -1,7 +1,5 @@
 """Mixing, consensus and collecting over ranks, against one process that has all nodes."""
 
-from typing import Any
-
 import numpy as np
 import pytest
 import torch
@@ -11,19 +9,19 @@ from scipy.sparse import csr_array
 
 from p2pgan.errors import ConfigError
 from p2pgan.mixing import averaging
-from p2pgan.mixing.peer_selection import Arrivals, everyone, permutation, push
+from p2pgan.mixing.peer_selection import everyone, permutation, push
 from p2pgan.sim.parallel import ranks as module
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 
 
-def random_vectors(nodes: int, size: int, seed: int) -> torch.Tensor:
+def random_vectors(nodes, size, seed):
     return torch.from_numpy(np.random.default_rng(seed).normal(size=(nodes, size))).float()
 
 
-def mixed_over(here: Any, w: averaging.Rows, vectors_NP: torch.Tensor) -> torch.Tensor:
+def mixed_over(here, w, vectors_NP):
     """`W X` by ranks that are threads, each with its own rows of a copy."""
 
-    def mix(ranks: Ranks) -> torch.Tensor:
+    def mix(ranks):
         shares = RankNodes(ranks, len(vectors_NP))
         own_OP = vectors_NP[shares.own.start : shares.own.stop].clone()
         shares.mix(w, own_OP)
@@ -33,7 +31,7 @@ def mixed_over(here: Any, w: averaging.Rows, vectors_NP: torch.Tensor) -> torch.
 
 
 @st.composite
-def mixings(draw: st.DrawFn) -> tuple[int, np.ndarray, int]:
+def mixings(draw):
     """Ranks, a row-stochastic `W` with many zeros, rows that stay and equal rows; a seed."""
     nodes = draw(st.integers(1, 9))
     ranks = draw(st.integers(1, nodes))
@@ -113,7 +111,7 @@ def test_gossip_costs_one_vector_per_arrival_that_crosses(room, count):
 
 def test_several_arrivals_from_one_rank_travel_as_one(room):
     here = room(2)
-    arrivals: Arrivals = [[2, 3], [], [], []]
+    arrivals = [[2, 3], [], [], []]
     mixed_over(here, averaging.mixing_rows(arrivals), random_vectors(4, SIZE, 5))
     assert here.sent == {(1, 0): SIZE}
 
@@ -134,11 +132,10 @@ def test_two_who_average_have_equal_bits_on_two_ranks(room):
 def test_distances_are_from_the_mean_of_all_nodes(room, nodes, count):
     vectors_NP = random_vectors(nodes, 50, 8)
 
-    def distances(ranks: Ranks) -> list[float]:
+    def distances(ranks):
         shares = RankNodes(ranks, nodes)
         own_OP = vectors_NP[shares.own.start : shares.own.stop]
-        found: list[float] = shares.distances_from_mean(own_OP).tolist()
-        return found
+        return shares.distances_from_mean(own_OP).tolist()
 
     wanted = pytest.approx(averaging.distances_from_mean(vectors_NP).tolist(), rel=1e-9)
     assert room(count).run(distances) == [wanted] * count
@@ -148,10 +145,9 @@ def test_figures_of_uneven_shares_are_gathered_in_order(room):
     """A diverged loss stays where it belongs."""
     figures_NK = np.array([[1.5, 0], [float("nan"), 1], [float("inf"), 2], [-0.25, 3], [4, 4]])
 
-    def gather(ranks: Ranks) -> list[Any]:
+    def gather(ranks):
         shares = RankNodes(ranks, 5)
-        gathered: list[Any] = shares.gather(figures_NK[shares.own.start : shares.own.stop]).tolist()
-        return gathered
+        return shares.gather(figures_NK[shares.own.start : shares.own.stop]).tolist()
 
     for found in room(3).run(gather):
         np.testing.assert_array_equal(found, figures_NK)
@@ -161,7 +157,7 @@ def test_figures_of_uneven_shares_are_gathered_in_order(room):
 def test_any_nodes_vector_can_be_fetched_and_nothing_changes(room, count):
     vectors_NP, sources = random_vectors(5, 4, 11), [3, 3, 0, 1, 4]
 
-    def fetch(ranks: Ranks) -> list[Any]:
+    def fetch(ranks):
         shares = RankNodes(ranks, 5)
         own_OP = vectors_NP[shares.own.start : shares.own.stop].clone()
         before_OP = own_OP.clone()
@@ -177,7 +173,7 @@ def test_any_nodes_vector_can_be_fetched_and_nothing_changes(room, count):
 def test_every_rank_gets_the_vectors_of_some(room, count):
     vectors_NP = random_vectors(5, 4, 0)
 
-    def rows(ranks: Ranks) -> torch.Tensor:
+    def rows(ranks):
         shares = RankNodes(ranks, 5)
         own_OP = vectors_NP[shares.own.start : shares.own.stop]
         return torch.stack(list(shares.rows([0, 3, 4], own_OP)))
@@ -189,7 +185,7 @@ def test_every_rank_gets_the_vectors_of_some(room, count):
 def test_the_first_rank_gets_every_vector_in_order(room):
     vectors_NP = {"G": random_vectors(5, 3, 9), "D": random_vectors(5, 2, 10)}
 
-    def collect(ranks: Ranks) -> list[Any]:
+    def collect(ranks):
         shares = RankNodes(ranks, 5)
         own = {
             net: matrix[shares.own.start : shares.own.stop] for net, matrix in vectors_NP.items()
@@ -220,14 +216,14 @@ def test_more_ranks_than_nodes_are_refused():
 class Pretending(Alone):
     """The first of several who are not there."""
 
-    def __init__(self, count: int) -> None:
+    def __init__(self, count):
         self.count = count
 
 
 def test_the_first_rank_collects_bytes_of_any_length_under_their_rank_and_number(room):
     pieces = [[b"own"], [b"four", b"seven b"], [b"1"]]
 
-    def collect(ranks: Ranks) -> list[tuple[str, bytes]]:
+    def collect(ranks):
         shares = RankNodes(ranks, 3)
         return [*shares.collect_bytes(pieces[shares.own.start])]
 

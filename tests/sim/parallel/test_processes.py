@@ -4,14 +4,11 @@ import json
 import os
 import runpy
 import signal
-from multiprocessing.connection import Connection
-from multiprocessing.process import BaseProcess
 from pathlib import Path
-from typing import Any
 
 import pytest
 import torch
-from torch import Tensor, distributed
+from torch import distributed
 
 from p2pgan.config.toml import config_from
 from p2pgan.daemon.up.forks import warm_up
@@ -70,18 +67,18 @@ ENDLESS = 1_000_000
 class Rank:
     """One process of a run, which tells of its first rounds and of its error."""
 
-    def __init__(self, process: BaseProcess, pipe: Connection) -> None:
+    def __init__(self, process, pipe):
         self.process, self._pipe = process, pipe
 
-    def wait_for(self, word: object) -> None:
+    def wait_for(self, word):
         while (told := self._pipe.recv()) != word:
             assert isinstance(told, int), told
 
-    def send_signal(self, number: int) -> None:
+    def send_signal(self, number):
         assert self.process.pid is not None
         os.kill(self.process.pid, number)
 
-    def end(self) -> tuple[int | None, str]:
+    def end(self):
         """Exit status and error."""
         self.process.join(100)
         error = ""
@@ -97,12 +94,12 @@ class Rank:
 @pytest.fixture
 def start(tmp_path):
     """Starts the processes of one run, which is in `tmp_path / "run"`."""
-    started: list[Rank] = []
+    started = []
     context = warm_up()
     program = tmp_path / "program.py"
     program.write_text(PROGRAM)
 
-    def start(count: int = 2, sleeping: int | None = None, **settings: Any) -> list[Rank]:
+    def start(count=2, sleeping=None, **settings):
         for rank in range(count):
             place = {
                 "rank": rank,
@@ -131,13 +128,13 @@ def start(tmp_path):
         rank.process.join()
 
 
-def saved(tmp_path: Path) -> list[int]:
+def saved(tmp_path):
     """Iterations of every node's checkpoint."""
     paths = [tmp_path / f"run/nodes/{node}/checkpoint.safetensors" for node in range(5)]
     return [load(path, model("mlp-digits")).iterations for path in paths]
 
 
-def vectors_of(run: Path) -> Tensor:
+def vectors_of(run):
     """Both networks of every node, one row each."""
     paths = [run / f"nodes/{node}/checkpoint.safetensors" for node in range(5)]
     saved = [load(path, model("mlp-digits")).vectors for path in paths]

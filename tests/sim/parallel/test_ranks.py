@@ -1,8 +1,6 @@
 """What ranks agree on, with threads for ranks."""
 
-from collections.abc import Callable
 from datetime import timedelta
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -23,8 +21,8 @@ def test_every_rank_does_it_and_keeps_the_own_result(room):
     assert room(3).run(lambda ranks: ranks.everywhere(lambda: ranks.link.rank)) == [0, 1, 2]
 
 
-def failing(at: set[int]) -> Callable[[Ranks], Any]:
-    def act(ranks: Ranks) -> None:
+def failing(at):
+    def act(ranks):
         if (rank := ranks.link.rank) in at:
             raise DataError(expected="a file", got=f"none, `{rank}`", at="ü.gz", hint="download")
 
@@ -49,7 +47,7 @@ def test_a_failure_of_all_is_told_by_the_first_as_if_it_were_alone(room):
 
 
 def test_the_first_ones_text_goes_round(room):
-    def tell(ranks: Ranks) -> str:
+    def tell(ranks):
         return ranks.from_first(lambda: f"runs/größe-{ranks.link.rank}")
 
     assert room(3).run(tell) == ["runs/größe-0"] * 3
@@ -58,8 +56,8 @@ def test_the_first_ones_text_goes_round(room):
 def test_only_the_first_one_acts_and_its_failure_reaches_all_ranks(room):
     acted = []
 
-    def tell(ranks: Ranks) -> str:
-        def act() -> str:
+    def tell(ranks):
+        def act():
             acted.append(ranks.link.rank)
             raise DataError(expected="room", got="none", at="disk")
 

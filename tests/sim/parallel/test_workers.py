@@ -9,7 +9,6 @@ from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 from unittest.mock import Mock, call
 
 import numpy as np
@@ -39,7 +38,7 @@ pytestmark = [
 ]
 
 
-def experiment(**settings: Any) -> LoadedPlan:
+def experiment(**settings):
     return prepare(RunConfig(nodes=5, seed=3, **settings), Path())
 
 
@@ -51,7 +50,7 @@ def pool():
     pool.close()
 
 
-def is_gone(pid: int) -> bool:
+def is_gone(pid):
     try:
         os.kill(pid, 0)
     except ProcessLookupError:
@@ -59,7 +58,7 @@ def is_gone(pid: int) -> bool:
     return False
 
 
-def pids(pool: WorkerPool) -> list[int]:
+def pids(pool):
     return [worker.pid for worker in pool._workers if worker.pid is not None]
 
 
@@ -104,7 +103,7 @@ def test_a_pool_trains_some_of_its_nodes_as_a_cohort_does():
 
 
 def test_two_pools_of_one_seed_are_the_same_to_the_bit():
-    def trained() -> torch.Tensor:
+    def trained():
         prepared = experiment()
         pool = WorkerPool(prepared, prepared.nodes, 2)
         pool.train(4)
@@ -150,7 +149,7 @@ def test_a_worker_that_dies_amid_a_long_round_is_noticed_at_once(pool, index):
     ],
 )
 def test_what_goes_wrong_in_a_worker_is_told(monkeypatch, error, kind, told):
-    def full(self: ShardBatches, nodes: range, count: int) -> Any:
+    def full(self, nodes, count):
         raise error("no room")
 
     monkeypatch.setattr(ShardBatches, "__call__", full)
@@ -163,7 +162,7 @@ def test_what_goes_wrong_in_a_worker_is_told(monkeypatch, error, kind, told):
 def test_a_config_error_in_a_worker_keeps_all_its_fields(monkeypatch):
     error = ConfigError(message="the step failed", at="own.py", hint="fix it")
 
-    def failing(self: ShardBatches, nodes: range, count: int) -> Any:
+    def failing(self, nodes, count):
         raise error
 
     monkeypatch.setattr(ShardBatches, "__call__", failing)
@@ -185,7 +184,7 @@ def test_workers_leave_ctrl_c_to_their_parent(pool):
 def test_an_interrupt_of_the_parent_ends_the_workers(pool, monkeypatch):
     workers = pids(pool)
 
-    def interrupted() -> Any:
+    def interrupted():
         raise KeyboardInterrupt
 
     monkeypatch.setattr(pool, "_answers", interrupted)
@@ -194,7 +193,7 @@ def test_an_interrupt_of_the_parent_ends_the_workers(pool, monkeypatch):
     assert all(map(is_gone, workers))
 
 
-def train_and_die(pipe) -> None:
+def train_and_die(pipe):
     torch.set_num_threads(1)
     prepared = experiment()
     pool = WorkerPool(prepared, prepared.nodes, 2)
@@ -264,16 +263,16 @@ def test_workers_outlive_a_sigterm_to_all_processes(pool):
 class End:
     """One end of a pipe in memory. Reading from the parent's end lets the worker catch up."""
 
-    def __init__(self, inbox: deque[bytes], outbox: deque[bytes]) -> None:
+    def __init__(self, inbox, outbox):
         self.inbox, self.send_bytes, self.work = inbox, outbox.append, lambda: None
 
-    def recv_bytes(self) -> bytes:
+    def recv_bytes(self):
         self.work()
         if not self.inbox:
             raise EOFError
         return self.inbox.popleft()
 
-    def close(self) -> None: ...
+    def close(self): ...
 
 
 @pytest.fixture

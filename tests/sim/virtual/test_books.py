@@ -1,14 +1,12 @@
 """Of every vector the log says what became of it, whatever happens on its way."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.views.vectors.exchanges import tally
 
 pytestmark = pytest.mark.slow
 
-TROUBLE: dict[str, Any] = {
+TROUBLE = {
     "train": "gradient-free",
     "iteration_s": 1.0,
     "latency_s": "uniform:0.1,3",

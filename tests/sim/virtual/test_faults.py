@@ -2,10 +2,7 @@
 
 import math
 from collections import Counter
-from collections.abc import Mapping, Sequence
 from itertools import pairwise
-from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -14,11 +11,11 @@ from hypothesis import strategies as st
 
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
-from p2pgan.sim.virtual.faults import KINDS, Outage, outages
+from p2pgan.sim.virtual.faults import KINDS, outages
 
 HORIZON_S = 600.0
 
-EVERYTHING: Mapping[str, Any] = {
+EVERYTHING = {
     "crash": 0.002,
     "restart_s": 20.0,
     "sessions": "lognormal:90,1,30",
@@ -30,23 +27,17 @@ EVERYTHING: Mapping[str, Any] = {
 }
 
 
-def names(count: int) -> list[str]:
+def names(count):
     return [str(node) for node in range(count)]
 
 
-def planned(
-    count: int = 5,
-    seed: int = 0,
-    horizon_s: float = HORIZON_S,
-    iteration_s: float = 0.1,
-    **settings: Any,
-) -> list[Outage]:
+def planned(count=5, seed=0, horizon_s=HORIZON_S, iteration_s=0.1, **settings):
     nodes = names(count)
     config = VirtualConfig(**settings)
     return outages(config, nodes, horizon_s, dict.fromkeys(nodes, iteration_s), seed)
 
 
-def spans(found: Sequence[Outage], kind: str, node: str | None = None) -> list[tuple[float, float]]:
+def spans(found, kind, node=None):
     return [
         (one.from_s, one.to_s)
         for one in found
@@ -55,7 +46,7 @@ def spans(found: Sequence[Outage], kind: str, node: str | None = None) -> list[t
 
 
 @st.composite
-def settings(draw: st.DrawFn) -> dict[str, Any]:
+def settings(draw):
     """Some of everything, each kind perhaps left out."""
     kept = {key: value for key, value in EVERYTHING.items() if draw(st.booleans())}
     return kept | {"calm_s": draw(st.sampled_from([0.0, 100.0, 599.0, 600.0, 1000.0]))}
@@ -159,7 +150,7 @@ def test_a_node_that_starts_again_crashes_again():
 @pytest.mark.slow
 def test_sessions_have_their_means_and_shape():
     found = planned(200, sessions="lognormal:90,0.5,30", horizon_s=36_000.0)
-    by_node: dict[str, list[tuple[float, float]]] = {}
+    by_node = {}
     for one in found:
         by_node.setdefault(min(one.nodes), []).append((one.from_s, one.to_s))
     offs, ons = [], []
@@ -216,7 +207,7 @@ def test_joins_are_a_share_of_all_but_the_first():
     assert max(one.to_s for one in planned(2000, joins=1.0, calm_s=500.0)) <= 100
 
 
-def trace(folder: Path, lines: str, **settings: Any) -> list[Outage]:
+def trace(folder, lines, **settings):
     path = folder / "trace.csv"
     path.write_text(f"node,on_s,off_s\n{lines}")
     return planned(2, sessions=f"file:{path}", **settings)

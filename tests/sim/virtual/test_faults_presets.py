@@ -1,7 +1,6 @@
 """Presets: what they stand for, what is kept beside them, and how often each fault is left out."""
 
 import math
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -23,7 +22,7 @@ SEEDS = range(600)
 ROUND_S = 20.0
 
 
-def played(key: str) -> list[Any]:
+def played(key):
     return [getattr(resolved(RANDOM, seed, ROUND_S), key) for seed in SEEDS]
 
 
@@ -40,7 +39,7 @@ def test_the_extreme_is_what_the_literature_says():
 
 @pytest.mark.parametrize("preset", ["extreme", "random"])
 def test_what_is_given_beside_a_preset_counts(preset):
-    given: dict[str, Any] = {
+    given = {
         "loss": 0.25,
         "sessions": "lognormal:9,1,1",
         "train": "none",

@@ -16,11 +16,11 @@ from p2pgan.sim.virtual.hardware import Disk, iterations_s, speeds
 THESIS = "classes:0.3x100,0.4x10,0.3x1"
 
 
-def names(count: int) -> list[str]:
+def names(count):
     return [str(node) for node in range(count)]
 
 
-def dealt(text: str, count: int, seed: int = 0) -> list[float]:
+def dealt(text, count, seed=0):
     found = speeds(VirtualConfig(speeds=text), names(count), np.random.default_rng(seed))
     assert list(found) == names(count)
     return list(found.values())
@@ -99,7 +99,7 @@ PATH = Path("nodes/a/checkpoint")
 
 
 def test_a_full_disk_keeps_what_it_has():
-    files: dict[Path, bytes] = {}
+    files = {}
     disk = Disk(files.__setitem__)
     disk.write("a", PATH, b"old")
     disk.fill("a")

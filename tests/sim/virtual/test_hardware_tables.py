@@ -1,16 +1,14 @@
 """CSV files about nodes: every mistake has its place."""
 
-from pathlib import Path
-
 import pytest
 
 from p2pgan.errors import ConfigError
-from p2pgan.sim.virtual.hardware import NodeRow, read_table
+from p2pgan.sim.virtual.hardware import read_table
 
 NODES = ("ann", "bob", "eve")
 
 
-def table(folder: Path, text: str) -> list[NodeRow]:
+def table(folder, text):
     path = folder / "table.csv"
     path.write_text(text, encoding="utf-8")
     return read_table(str(path), ("a", "b"), NODES, "virtual.x")

@@ -1,8 +1,6 @@
 """Links: when messages arrive, how often, and in what state."""
 
-from collections.abc import Mapping
 from itertools import pairwise
-from typing import Any
 
 import networkx as nx
 import numpy as np
@@ -16,7 +14,6 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.seeds import EVERYONE, position, stream
 from p2pgan.sim.virtual.links import (
     HELD_ROUNDS,
-    Capacity,
     Delivery,
     Line,
     Links,
@@ -30,11 +27,11 @@ ROUND_S = 20.0
 MANY = 4000
 
 
-def links(overlay: Overlay = PAIR, *, seed: int = 0, **settings: Any) -> Links:
+def links(overlay=PAIR, *, seed=0, **settings):
     return Links(VirtualConfig(**settings), overlay, seed=seed, round_s=ROUND_S)
 
 
-def sent(by: Links, count: int = MANY, *, is_vector: bool = False) -> list[list[Delivery]]:
+def sent(by, count=MANY, *, is_vector=False):
     """Messages of one byte, or vectors of one chunk, one a second."""
     return [
         by.passage("a", "b", 1, float(now), vector=f"v{now}" if is_vector else None)
@@ -42,11 +39,11 @@ def sent(by: Links, count: int = MANY, *, is_vector: bool = False) -> list[list[
     ]
 
 
-def share(happened: list[bool]) -> float:
+def share(happened):
     return sum(happened) / len(happened)
 
 
-def margin(of: float, count: int = MANY) -> float:
+def margin(of, count=MANY):
     """Four standard deviations of a share."""
     return 4 * float(np.sqrt(of * (1 - of) / count))
 
@@ -140,9 +137,9 @@ def test_vectors_alone_are_delayed_by_rounds():
 def test_a_vector_has_one_fate(settings, kinds):
     """Whatever the number of its chunks, and whatever else goes between the two meanwhile."""
     one = links(**settings)
-    fates: list[tuple[int, float]] = []
+    fates = []
     for number in range(200):
-        found: set[tuple[int, float]] = set()
+        found = set()
         for _ in range(7):
             chunk = one.passage("a", "b", 1, 0.0, vector=f"v{number}")
             one.passage("a", "b", 1, 0.0, vector=None)
@@ -169,7 +166,7 @@ def test_a_vector_that_has_begun_keeps_its_fate_in_the_calm():
     assert len(one.passage("a", "b", 1, 0.0, vector="w")) == 1
 
 
-FAULTY: Mapping[str, Any] = {
+FAULTY = {
     "loss": 0.2,
     "duplication": 0.2,
     "reordering": 0.2,
@@ -189,7 +186,7 @@ def test_calm_links_do_nothing_wrong():
 
 
 def test_the_seed_decides_everything():
-    settings: dict[str, Any] = {
+    settings = {
         **FAULTY,
         "latency_s": "lognormal:0.1,1",
         "bandwidth_mbps": "uniform:1,9",
@@ -218,15 +215,12 @@ TRIANGLE = Overlay("triangle", nx.complete_graph(["a", "b", "c"]))
 MEGABYTE = 1_000_000
 """8 s over a line of 1 Mbit/s."""
 
-Call = tuple[str, str, int, float]
-"""Sender, receiver, size in bytes, and time."""
 
-
-def of(text: str, overlay: Overlay = TRIANGLE, seed: int = 0) -> Capacity:
+def of(text, overlay=TRIANGLE, seed=0):
     return capacity(VirtualConfig(bandwidth_mbps=text), overlay, seed)
 
 
-def through(lines: Capacity, call: Call, latency_s: float = 0.0) -> float:
+def through(lines, call, latency_s=0.0):
     sender, receiver, size, now = call
     first_s, last_s = lines.send((sender, receiver), size, now)
     there = first_s + latency_s, last_s + latency_s
@@ -234,7 +228,7 @@ def through(lines: Capacity, call: Call, latency_s: float = 0.0) -> float:
 
 
 @st.composite
-def calls(draw: st.DrawFn) -> list[Call]:
+def calls(draw):
     """Messages between three nodes, in the order of their times."""
     pairs = st.sampled_from([(a, b) for a in "abc" for b in "abc" if a != b])
     one = st.tuples(pairs, st.integers(1, 3 * MEGABYTE), st.integers(0, 40))
@@ -354,7 +348,7 @@ def test_a_connection_has_one_bandwidth_for_both_directions():
     assert 8 / 50 <= there <= 8
 
 
-def joined(attributes: dict[str, object]) -> Overlay:
+def joined(attributes):
     graph = nx.Graph()
     graph.add_edge("a", "b", bandwidth_mbps=2)
     graph.add_edge("b", "c", **attributes)

@@ -4,8 +4,6 @@ No node trains, so that what a node holds in the end is its row of the effective
 what all held at the start. The simulator knows nothing of that matrix.
 """
 
-from typing import Any
-
 import numpy as np
 import pytest
 
@@ -19,7 +17,7 @@ from p2pgan.views.vectors.mixing import mixing_of
 pytestmark = pytest.mark.slow
 
 
-FAULTS: dict[str, Any] = {
+FAULTS = {
     "train": "none",
     "speeds": "lognormal:0.5",
     "latency_s": "uniform:0.01,0.1",
@@ -33,7 +31,7 @@ FAULTS: dict[str, Any] = {
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "gosgd", "push-sum", "ad-psgd"])
 def test_numbers_that_no_node_trains_are_mixed_by_the_matrix_of_the_log(virtual, algorithm):
-    settings: dict[str, Any] = {
+    settings = {
         "algorithm": algorithm,
         "nodes": 6,
         "iterations": 200,

@@ -1,7 +1,5 @@
 """The simulated network: order, full queues, and what becomes of messages."""
 
-from collections.abc import Sequence
-
 import numpy as np
 import pytest
 from hypothesis import given
@@ -12,7 +10,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Chunk, Leave
 from p2pgan.sim.virtual.network import RECONNECT_MAX_S
-from tests.sim.virtual.party import LOST, Party, Way
+from tests.sim.virtual.party import LOST, Party
 
 
 def test_neighbors_that_start_together_are_connected_at_once():
@@ -41,7 +39,7 @@ WAYS = st.tuples(st.integers(0, 3), st.integers(0, 5), st.booleans())
 happens at one instant."""
 
 
-def check_order(sent: Sequence[tuple[float, Way]], arrived: Sequence[tuple[float, int]]) -> None:
+def check_order(sent, arrived):
     """Everything comes once; what overtakes at its time, the rest in order, never too early and
     never later than what it waits for."""
     assert sorted(number for _, number in arrived) == list(range(len(sent)))
@@ -106,7 +104,7 @@ def test_answers_to_who_does_not_read_are_lost_and_not_counted():
     assert sent["leave_ack"].messages == HIGH_WATER_MARK
 
 
-def order(exchange: str) -> SendVector:
+def order(exchange):
     return SendVector(peer="b", exchange=exchange, nets=("G", "D"), round=1, clock=1)
 
 

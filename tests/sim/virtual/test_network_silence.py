@@ -17,7 +17,7 @@ from tests.sim.virtual.party import Party
 SILENCES = ["the caller", "the callee", "the network", "all of it"]
 
 
-def fall_silent(party: Party, how: str) -> None:
+def fall_silent(party, how):
     if how in ("the caller", "all of it"):
         party.suspend("a")
     if how in ("the callee", "all of it"):
@@ -26,7 +26,7 @@ def fall_silent(party: Party, how: str) -> None:
         party.network.part(frozenset("b"))
 
 
-def speak_again(party: Party, how: str) -> None:
+def speak_again(party, how):
     if how in ("the caller", "all of it"):
         party.resume("a")
     if how in ("the callee", "all of it"):

@@ -33,7 +33,7 @@ AIMED = {
 UNAIMED = [plant for plant in PLANTS + WATCHED_PLANTS if plant.__name__ not in AIMED]
 
 
-def seeds_needed(seeds: range, *, watched: bool) -> tuple[int, CheckFailed]:
+def seeds_needed(seeds, *, watched):
     """The first seed in which a check complains, and what it says."""
     for seed in seeds:
         try:
@@ -58,10 +58,10 @@ def test_a_planted_mistake_is_found(plant, monkeypatch, record_property):
 
 @pytest.mark.parametrize("name", AIMED)
 def test_a_rare_mistake_is_found_under_faults_that_aim_at_it(name, monkeypatch, tmp_path):
-    def play(seed: int, folder: str) -> None:
+    def play(seed, folder):
         Recorded(tmp_path / folder, seed=seed, virtual=AIMED[name]).play()
 
-    def search() -> None:
+    def search():
         for seed in range(10):
             play(seed, str(seed))
 

@@ -3,14 +3,12 @@
 import json
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual import replay as module
 from p2pgan.sim.virtual.replay import check_same, first_play
 from p2pgan.sim.virtual.run import simulate
@@ -18,7 +16,7 @@ from p2pgan.sim.virtual.run import simulate
 pytestmark = pytest.mark.slow
 
 
-EVENTFUL: dict[str, Any] = {
+EVENTFUL = {
     "train": "gradient-free",
     "preset": "random",
     "loss": 0.1,
@@ -27,7 +25,7 @@ EVENTFUL: dict[str, Any] = {
 }
 
 
-def again(first: Finished, out: Path) -> Finished:
+def again(first, out):
     config, name = first_play(first.directory.path)
     return simulate(config, Path("no-data-needed"), out, name=name)
 
@@ -168,7 +166,7 @@ def test_only_a_difference_that_begins_as_rounding_is_drift(tmp_path, losses, ro
 def test_a_resumed_run_replaces_the_old_one_unless_it_is_interrupted_sooner(
     tmp_path, monkeypatch, interrupted, reached_s, kept
 ):
-    def played(folder: Path, mark: str, interrupted: bool, duration_s: float):
+    def played(folder, mark, interrupted, duration_s):
         summary = {"mark": mark, "interrupted": interrupted, "virtual": {"duration_s": duration_s}}
         directory = RunDirectory(folder)
         directory.checkpoint(mark).parent.mkdir(parents=True)

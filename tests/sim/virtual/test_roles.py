@@ -1,7 +1,6 @@
 """Every incarnation has its machine and its work, and goes on where it can."""
 
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -24,7 +23,7 @@ from p2pgan.sim.virtual.standin import StandInCohort, stand_in
 from tests.sim.virtual.worlds import Played, outage
 
 
-def boots(number: int) -> str:
+def boots(number):
     return f"{number:08x}"
 
 
@@ -85,7 +84,7 @@ def test_a_second_life_without_a_checkpoint_begins_anew(peers):
 
 
 def test_what_is_saved_goes_to_the_node_s_disk(peers):
-    written: list[Path] = []
+    written = []
     role = peers[0].role("2", boots(1), lambda path, data: written.append(path))
     path = role.work.save(b"")
     assert written == [path]
@@ -108,8 +107,8 @@ def test_with_a_coordinator_all_have_networks_of_their_own(directory, algorithm,
     assert role.machine.statistics().node == node
 
 
-def coordinated(directory: RunDirectory, algorithm: str) -> CoordinatedNodes:
-    settings: dict[str, Any] = {"iterations": 6, "exchange_every": 2, "device": "cpu"}
+def coordinated(directory, algorithm):
+    settings = {"iterations": 6, "exchange_every": 2, "device": "cpu"}
     experiment = prepare(RunConfig(algorithm=algorithm, nodes=2, **settings), Path("none"))
     return CoordinatedNodes(experiment, whole_overlay(experiment), directory, "run")
 

@@ -3,7 +3,6 @@
 import json
 import statistics
 from pathlib import Path
-from typing import Any, TypeVar
 
 import pytest
 import torch
@@ -35,7 +34,6 @@ from p2pgan.record.schema import (
     FaultInjected,
     NodeStopped,
     Recognition,
-    Record,
     RoundFinished,
     SamplesSaved,
     Scores,
@@ -44,7 +42,6 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.sim.lockstep.run import simulate as lockstep
-from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual.checks.nodes import BoundedWaits
 from p2pgan.sim.virtual.run import prepared, simulate
 from p2pgan.sim.virtual.standin import StandIn
@@ -55,18 +52,16 @@ from tests.sim.finished import files, log
 
 pytestmark = pytest.mark.slow
 
-T = TypeVar("T")
 
-
-MADE_UP: dict[str, Any] = {"train": "gradient-free"}
+MADE_UP = {"train": "gradient-free"}
 """No data, no networks."""
 
 
-def of(finished: Finished, kind: type) -> list[Record]:
+def of(finished, kind):
     return [record for record in log(finished) if isinstance(record.body, kind)]
 
 
-def bodies(finished: Finished, kind: type[T]) -> list[T]:
+def bodies(finished, kind):
     return [record.body for record in log(finished) if isinstance(record.body, kind)]
 
 
@@ -117,7 +112,7 @@ def test_the_summary_says_what_the_log_says(virtual):
     assert summary["scores"]["fid"]["mean"] == pytest.approx(statistics.mean(last.values()))
 
 
-def networks(finished: Finished) -> dict[str, torch.Tensor]:
+def networks(finished):
     pair = model("mlp-digits")
     saved = [load(finished.directory.checkpoint(str(n)), pair).vectors for n in range(3)]
     return {net: torch.stack([vectors[net] for vectors in saved]) for net in NETS}
@@ -147,7 +142,7 @@ def test_alone_all_learn_what_they_learn_in_lockstep(virtual, tmp_path, speeds):
 def test_a_free_rider_only_pretends_to_train(virtual):
     """It makes as many rounds as the others, of which it has no losses to tell."""
     finished = virtual(attack=AttackConfig(kind="free-rider", members=("1",)))
-    losses: dict[str, set[bool]] = {}
+    losses = {}
     for record in of(finished, RoundFinished):
         assert isinstance(record.body, RoundFinished)
         losses.setdefault(record.node, set()).add(record.body.loss_g is None)
@@ -243,7 +238,7 @@ def test_with_equal_machines_all_are_stopped_at_the_end_of_a_round(virtual):
 # -- without networks, and with faults -------------------------------------------------------------
 
 
-FAULTY: dict[str, Any] = {
+FAULTY = {
     **MADE_UP,
     "crash": 0.01,
     "restart_s": 0.3,
@@ -263,7 +258,7 @@ def test_faults_are_written_and_counted(virtual):
     told = finished.summary["virtual"]["faults"]
     assert set(told) >= {"crash", "late", "partition", "freeze"}
     assert told == dict(sorted(told.items()))
-    begun: dict[str, int] = {}
+    begun = {}
     for record in of(finished, FaultInjected):
         assert isinstance(record.body, FaultInjected)
         if not str(record.body.detail).startswith("ends"):
@@ -368,7 +363,7 @@ def test_a_preset_is_resolved_before_anything_is_made_of_it():
 def test_images_reach_all_nodes_of_a_ring_at_their_own_pace(virtual):
     """The one on the other side has them of a neighbor: no node sends networks."""
     replay = ReplayConfig(images=5, alone=0.1)
-    settings: dict[str, Any] = {"algorithm": "gossip-samples", "replay": replay, "nodes": 4}
+    settings = {"algorithm": "gossip-samples", "replay": replay, "nodes": 4}
     finished = virtual("ring", overlay="ring", exchange_every=1, **settings)
     (kind,) = finished.summary["traffic"]["kinds"].keys() & {"mix", "images"}
     assert kind == "images"

@@ -1,7 +1,5 @@
 """What stands for networks: numbers that walk towards their optima, and scores that say how far."""
 
-from typing import Any
-
 import msgspec
 import pytest
 import torch
@@ -15,7 +13,7 @@ from p2pgan.sim.virtual.standin import PULL, StandInCohort, stand_in, stand_in_m
 from p2pgan.types import NETS
 
 
-def config(kind: Any = "gradient-free", **settings: Any) -> RunConfig:
+def config(kind="gradient-free", **settings):
     return RunConfig(nodes=5, device="cpu", virtual=VirtualConfig(train=kind), **settings)
 
 

@@ -6,12 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.sim.virtual.timeline import Due, Timeline, Timers
+from p2pgan.sim.virtual.timeline import Timeline, Timers
 
 INSTANTS = st.integers(0, 5).map(float)
 
 
-def play(timeline: Timeline) -> None:
+def play(timeline):
     while timeline.step():
         pass
 
@@ -22,7 +22,7 @@ def test_things_happen_in_order_unless_they_are_called_off(plan):
     """Those of one instant in the order in which they were set."""
     timeline, happened = Timeline(), list[tuple[float, int]]()
 
-    def happen(number: int) -> None:
+    def happen(number):
         happened.append((timeline.now, number))
 
     dues = [timeline.at(at_s, partial(happen, n)) for n, (at_s, _) in enumerate(plan)]
@@ -40,7 +40,7 @@ def test_things_happen_in_order_unless_they_are_called_off(plan):
 def test_looks_do_not_keep_each_other_awake():
     timeline, looks = Timeline(), list[tuple[str, float]]()
 
-    def look(who: str, every_s: float) -> None:
+    def look(who, every_s):
         looks.append((who, timeline.now))
         timeline.look(every_s, partial(look, who, every_s))
 
@@ -63,7 +63,7 @@ def test_looks_do_not_keep_each_other_awake():
 def test_what_is_late_happens_now_and_behind_what_was_due():
     timeline, happened = Timeline(), list[str]()
 
-    def first() -> None:
+    def first():
         timeline.at(1.0, lambda: happened.append(f"late at {timeline.now}"))
         timeline.after(0.0, lambda: happened.append("at once"))
 
@@ -76,7 +76,7 @@ def test_what_is_late_happens_now_and_behind_what_was_due():
 
 def test_things_may_call_each_other_off():
     timeline, happened = Timeline(), list[int]()
-    dues: list[Due] = []
+    dues = []
     dues.append(timeline.at(1.0, lambda: dues[1].call_off()))
     dues.append(timeline.at(1.0, lambda: happened.append(1)))
     dues.append(timeline.at(1.0, lambda: dues[2].call_off()))  # itself, which is no fault
@@ -129,7 +129,7 @@ def test_a_timer_that_is_cancelled_does_not_fire(timers, fired):
 def test_timers_of_one_instant_may_cancel_each_other(fired):
     timeline = Timeline()
 
-    def fire(name: str) -> None:
+    def fire(name):
         fired.append((timeline.now, name))
         mine.clear()
 
@@ -142,7 +142,7 @@ def test_timers_of_one_instant_may_cancel_each_other(fired):
 def test_a_timer_may_set_itself_again(fired):
     timeline = Timeline()
 
-    def fire(name: str) -> None:
+    def fire(name):
         fired.append((timeline.now, name))
         if len(fired) < 3:
             mine[name] = timeline.now + 1.0

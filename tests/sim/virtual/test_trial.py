@@ -1,9 +1,5 @@
 """Seeds of random faults pass all checks. `python -m tools.dst --count 200` plays more."""
 
-from collections.abc import Iterable
-from pathlib import Path
-from typing import Any
-
 import msgspec
 import pytest
 import torch
@@ -67,7 +63,7 @@ def test_no_check_fails_with_failure_detection(seed):
     assert clean_trial(seed, watched=True).events > 0
 
 
-def tried(seeds: Iterable[int]) -> set[str]:
+def tried(seeds):
     """Algorithms, overlays, last steps, and the keys of `[virtual]` that these seeds change."""
     configs = [drawn(seed) for seed in seeds]
     usual = msgspec.structs.asdict(VirtualConfig())
@@ -88,7 +84,7 @@ def test_the_seeds_try_every_algorithm_overlay_and_fault():
     assert found >= {*ALGORITHMS, *OVERLAYS, *FAULTS}
 
 
-def trace_of(seed: int, folder: Path, threads: int) -> str:
+def trace_of(seed, folder, threads):
     """What happens in a short run of few."""
     torch.set_num_threads(threads)
     config = drawn(seed, TRACED_NODES)
@@ -134,7 +130,7 @@ def test_a_node_that_gives_away_what_it_may_have_to_return_is_found_out(monkeypa
     """A node that takes a discriminator thinks the swap over before the other has got its own."""
     keep = Swaps.keep
 
-    def careless(self: Swaps, arrival: Any) -> None:
+    def careless(self, arrival):
         keep(self, arrival)
         if not arrival.answers:
             self._bond = None

@@ -1,47 +1,43 @@
 """Work in virtual time: when trainings end, how far they came, and that batches change nothing."""
 
 import math
-from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
-import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.node.jobs import JobDone, NodeScores, NodeWork
+from p2pgan.node.jobs import NodeScores, NodeWork
 from p2pgan.node.work.gossip import CohortWork, Row
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.sim.virtual.timeline import Timeline
-from p2pgan.sim.virtual.worker import LossPair, TrainingQueue, VirtualWorker, one_by_one, together
-from p2pgan.types import NETS, Net
+from p2pgan.sim.virtual.worker import TrainingQueue, VirtualWorker, one_by_one, together
+from p2pgan.types import NETS
 from tests.node.seats import seat_of
 
 
 class Counting(NodeWork):
     """Work that counts its iterations."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.iterations = 0
-        self.scored_at: list[int] = []
+        self.scored_at = []
 
-    def train(self, iterations: int) -> tuple[float, float]:
+    def train(self, iterations):
         assert iterations >= 1
         self.iterations += iterations
         return float(iterations), 0.5
 
-    def snapshot(self) -> Mapping[Net, bytes]:
+    def snapshot(self):
         return {"G": bytes([self.iterations]), "D": b""}
 
-    def score(self) -> NodeScores:
+    def score(self):
         self.scored_at.append(self.iterations)
         return NodeScores(fid=1.0, ms=2.0, samples=3)
 
@@ -49,15 +45,13 @@ class Counting(NodeWork):
 class Shop:
     """Workers, with what has come of their jobs and when."""
 
-    def __init__(
-        self, until_s: float = math.inf, standstills_s: Sequence[float] = (), **iteration_s: float
-    ) -> None:
+    def __init__(self, until_s=math.inf, standstills_s=(), **iteration_s):
         self.timeline = Timeline()
-        self.computed: list[list[int]] = []
+        self.computed = []
         self.together = TrainingQueue(self._compute, until_s)
         self.works = {node: Counting() for node in iteration_s}
-        self.done: dict[str, list[tuple[float, Any]]] = {node: [] for node in iteration_s}
-        self.is_new: list[bool] = []
+        self.done = {node: [] for node in iteration_s}
+        self.is_new = []
         self.workers = {
             node: VirtualWorker(
                 self.timeline,
@@ -70,26 +64,26 @@ class Shop:
             for node, seconds in iteration_s.items()
         }
 
-    def _compute(self, orders: Sequence[tuple[NodeWork, int]]) -> Sequence[LossPair]:
+    def _compute(self, orders):
         self.computed.append([iterations for _, iterations in orders])
         return one_by_one(orders)
 
-    def _take(self, node: str, done: JobDone, is_new: bool) -> None:
+    def _take(self, node, done, is_new):
         self.done[node].append((self.timeline.now, done.event))
         self.is_new.append(is_new)
 
-    def train(self, iterations: int, *nodes: str) -> None:
+    def train(self, iterations, *nodes):
         for node in nodes or self.workers:
             self.workers[node].give(do.Train(iterations=iterations))
 
-    def at(self, at_s: float, what: str, node: str = "a") -> None:
+    def at(self, at_s, what, node="a"):
         self.timeline.at(at_s, getattr(self.workers[node], what))
 
-    def play(self) -> None:
+    def play(self):
         while self.timeline.step():
             pass
 
-    def ends(self, node: str = "a") -> list[tuple[float, int]]:
+    def ends(self, node="a"):
         """When its trainings ended, and how far they came."""
         return [(at_s, event.iterations) for at_s, event in self.done[node]]
 
@@ -301,8 +295,8 @@ SPEEDS = {"0": 1.0, "1": 0.3, "2": 0.07}
 ROUNDS, ROUND = 4, 5
 
 
-def small(**settings: Any) -> LoadedPlan:
-    defaults: dict[str, Any] = {
+def small(**settings):
+    defaults = {
         "nodes": 3,
         "iterations": ROUNDS * ROUND,
         "exchange_every": ROUND,
@@ -312,15 +306,15 @@ def small(**settings: Any) -> LoadedPlan:
     return prepare(RunConfig(**defaults | settings), Path("no-data-needed"))
 
 
-def trained(experiment: LoadedPlan, *, batched: bool) -> tuple[dict[Net, torch.Tensor], int]:
+def trained(experiment, *, batched):
     """All networks after some rounds of nodes at their own pace, and how many calls there were."""
     cohort = experiment.cohort(list(experiment.nodes))
     computer = together(cohort) if batched else one_by_one
     timeline, all_ = Timeline(), TrainingQueue(computer)
     rounds = dict.fromkeys(SPEEDS, 0)
-    workers: dict[str, VirtualWorker] = {}
+    workers = {}
 
-    def outcome(node: str, done: JobDone, is_new: bool) -> None:
+    def outcome(node, done, is_new):
         assert isinstance(done.event, ev.TrainingDone)
         assert done.event.loss_g is not None
         rounds[node] += 1

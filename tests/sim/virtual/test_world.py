@@ -1,7 +1,5 @@
 """The world: lives, sleep, outages, and that it is the same twice."""
 
-from typing import Any
-
 import pytest
 import torch
 
@@ -21,9 +19,9 @@ RUN_S = 20.0
 @pytest.fixture
 def prepared(tmp_path):
     """A world that has not begun."""
-    made: list[Played] = []
+    made = []
 
-    def make(*planned: Any, **settings: Any) -> Played:
+    def make(*planned, **settings):
         made.append(Played(tmp_path / str(len(made)), planned, **settings))
         return made[-1]
 
@@ -34,7 +32,7 @@ def prepared(tmp_path):
 def played(prepared):
     """A world, played to its end."""
 
-    def play(*planned: Any, **settings: Any) -> Played:
+    def play(*planned, **settings):
         one = prepared(*planned, **settings)
         one.world.run()
         return one
@@ -235,7 +233,7 @@ def test_an_outage_has_the_effect_of_its_kind_on_its_node_until_it_ends(
 ):
     world = prepared(outage(kind, "1", 0.01, 0.03), nodes=2, overlay="complete").world
 
-    def state(node: str) -> tuple[bool, bool, bool]:
+    def state(node):
         return world.is_up(node), world.is_suspended(node), world.members[node].paused > 0
 
     world.run(0.02)

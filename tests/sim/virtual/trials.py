@@ -1,8 +1,6 @@
 """Small trials for tests: a few nodes in perfect health, and what they said."""
 
 from functools import cache
-from pathlib import Path
-from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -13,8 +11,7 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.sim.virtual.world import MachineStep
-from tools.trials import END_S, TrialResult, checked_run, trial
+from tools.trials import END_S, checked_run, trial
 
 NODES = 3
 TRIAL_NODES = 12
@@ -22,12 +19,12 @@ TRIAL_NODES = 12
 
 
 @cache
-def clean_trial(seed: int, *, watched: bool) -> TrialResult:
+def clean_trial(seed, *, watched):
     """A trial of the unpatched code, played once for all tests."""
     return trial(seed, TRIAL_NODES, watched=watched)
 
 
-def config_of(**changes: Any) -> RunConfig:
+def config_of(**changes):
     """Three nodes, each with the others as neighbors, for two minutes."""
     virtual = VirtualConfig(
         **{"train": "gradient-free", "iteration_s": 1.0, "duration_s": 120.0, "latency_s": "0.01"}
@@ -48,25 +45,25 @@ def config_of(**changes: Any) -> RunConfig:
 class Recorded:
     """A trial that keeps all moments."""
 
-    def __init__(self, folder: Path, **changes: Any) -> None:
-        self.moments: list[MachineStep] = []
+    def __init__(self, folder, **changes):
+        self.moments = []
         self.run = checked_run(config_of(**changes), folder)
         self.run.watchers.insert(0, self.moments.append)
         self.world, self.plan, self.trace = self.run.world, self.run.plan, self.run.trace
         assert self.run.checkers is not None
         self.checkers = self.run.checkers
 
-    def play(self) -> None:
+    def play(self):
         """Plays to the end."""
         self.world.run(self.plan.config.virtual.duration_s + END_S)
         self.checkers.finish()
 
-    def until(self, at_s: float) -> "Recorded":
+    def until(self, at_s):
         """Plays up to a time."""
         self.world.run(at_s)
         return self
 
-    def find(self, kind: str, node: str = "") -> tuple[MachineStep, do.Record]:
+    def find(self, kind, node=""):
         """The latest moment with such a record, and that."""
         for moment in reversed(self.moments):
             for one in moment.instructions:
@@ -75,13 +72,13 @@ class Recorded:
         raise AssertionError(f"no node has recorded {kind}")
 
 
-def without(moment: MachineStep, kind: type[do.Instruction]) -> MachineStep:
+def without(moment, kind):
     """A moment without its instructions of a kind."""
     kept = [one for one in moment.instructions if not isinstance(one, kind)]
     return replace(moment, instructions=kept)
 
 
-def said(moment: MachineStep, record: do.Record, **fields: Any) -> MachineStep:
+def said(moment, record, **fields):
     """Another record than the machine's, at the end of a moment in which nothing was heard."""
     told = do.Record(kind=record.kind, fields={**record.fields, **fields}, clock=record.clock)
     return replace(moment, event=ev.TimerFired(name="greet"), instructions=[told])

@@ -1,9 +1,5 @@
 """Small worlds of stand-ins, with all that happens in them."""
 
-from collections.abc import Mapping, Sequence
-from pathlib import Path
-from typing import Any
-
 import msgspec
 
 from p2pgan.config.daemon import DaemonConfig
@@ -11,16 +7,15 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.node.machine_inputs import neighbors_of
 from p2pgan.protocol.events import Event
-from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.virtual.faults import Kind, Outage
+from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.hardware import Disk
 from p2pgan.sim.virtual.links import Links
 from p2pgan.sim.virtual.roles import CohortNodes
 from p2pgan.sim.virtual.standin import StandInCohort, stand_in
 from p2pgan.sim.virtual.worker import TrainingQueue, together
-from p2pgan.sim.virtual.world import MachineStep, Observers, Physics, World
+from p2pgan.sim.virtual.world import Observers, Physics, World
 
 CONFIG = RunConfig(
     algorithm="gossip",
@@ -32,29 +27,22 @@ CONFIG = RunConfig(
 )
 
 
-def outage(kind: Kind, nodes: str, from_s: float, to_s: float = float("inf")) -> Outage:
+def outage(kind, nodes, from_s, to_s=float("inf")):
     return Outage(kind=kind, nodes=frozenset(nodes), from_s=from_s, to_s=to_s)
 
 
 class Played:
     """A world whose iterations take 0.1 s at every node, unless told otherwise."""
 
-    def __init__(
-        self,
-        path: Path,
-        planned: Sequence[Outage] = (),
-        iteration_s: Mapping[str, float] | None = None,
-        virtual: Mapping[str, Any] | None = None,
-        **settings: Any,
-    ) -> None:
+    def __init__(self, path, planned=(), iteration_s=None, virtual=None, **settings):
         self.virtual = VirtualConfig(train="gradient-free", iteration_s=0.1, **(virtual or {}))
         config = msgspec.structs.replace(CONFIG, virtual=self.virtual, **settings)
         self.plan = stand_in(config)
         self.cohort = StandInCohort(self.plan)
         self.directory = RunDirectory.create(path, name="run")
-        self.moments: list[MachineStep] = []
-        self.records: list[tuple[float, str, Record]] = []
-        self.injected: list[tuple[float, str, str]] = []
+        self.moments = []
+        self.records = []
+        self.injected = []
         self.links = Links(self.virtual, self.plan.overlay, seed=config.seed, round_s=1.0)
         nodes = self.plan.nodes
         self.world = World(
@@ -72,21 +60,21 @@ class Played:
             Observers(record=self._record, watch=self.moments.append, injected=self._injected),
         )
 
-    def _store(self, path: Path, data: bytes) -> None:
+    def _store(self, path, data):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(data)
 
-    def _record(self, node: str, record: Record) -> None:
+    def _record(self, node, record):
         self.records.append((self.world.timeline.now, node, record))
 
-    def _injected(self, injected: Outage, what: str) -> None:
+    def _injected(self, injected, what):
         self.injected.append((self.world.timeline.now, injected.kind, what))
 
-    def of(self, node: str, kind: type[Event] = Event) -> list[MachineStep]:
+    def of(self, node, kind=Event):
         """When it was fed events of a kind."""
         return [m for m in self.moments if m.node == node and isinstance(m.event, kind)]
 
-    def told(self, node: str, kind: str) -> list[tuple[float, Mapping[str, Any]]]:
+    def told(self, node, kind):
         """Its records of a kind, with their times."""
         return [
             (at_s, record.fields)
@@ -94,7 +82,7 @@ class Played:
             if name == node and record.kind == kind
         ]
 
-    def reasons(self) -> dict[str, str | None]:
+    def reasons(self):
         """How each node's process ended by itself."""
         return {
             node: member.ended.reason if member.ended is not None else None

@@ -4,7 +4,6 @@ import itertools
 
 import pytest
 import torch
-from torch import Tensor
 
 from p2pgan.gan.layers import Linear, MinibatchDiscrimination
 from p2pgan.gan.model import Network
@@ -13,7 +12,7 @@ from p2pgan.seeds import EVERYONE, stream
 from tools.benches.plain import PlainNode, module, train_plain
 
 
-def same_network(network: Network) -> tuple[torch.nn.Sequential, list[Tensor]]:
+def same_network(network):
     """A module and our views of one node with the same weights."""
     vector_P = network.initial_vector(stream(0, EVERYONE, "initial-weights"), "he")
     views = network.views(vector_P.unsqueeze(0))
@@ -49,7 +48,7 @@ def test_each_step_moves_its_own_network_only():
     pair = model("mlp-digits")
     node = PlainNode(pair, torch.zeros(16, *pair.image_shape), batch=4)
 
-    def weights() -> list[Tensor]:
+    def weights():
         parts = (node._g, node._d)
         return [torch.cat([p.detach().flatten() for p in part.parameters()]) for part in parts]
 

@@ -27,7 +27,7 @@ GOOD = Row(
 BAD = Row(workload="start-up", title="start-up", bar=Bar(limit=3, unit=" s"), error="no disk")
 
 
-def report(**outcomes: Outcome) -> Report:
+def report(**outcomes):
     return Report(
         date="2026-01-01",
         machine=Machine(

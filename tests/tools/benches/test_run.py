@@ -6,7 +6,6 @@ import resource
 import subprocess
 import time
 from collections.abc import Mapping
-from pathlib import Path
 from types import SimpleNamespace
 
 import msgspec
@@ -75,30 +74,30 @@ class FakeWorker:
     asked: list[str]
     script: Mapping[str, list[Sample | Failure]]
 
-    def __init__(self, job: Job, seconds: float) -> None:
+    def __init__(self, job, seconds):
         self._model = job.model
         self._left = iter(self.script[job.model])
 
-    def __enter__(self) -> "FakeWorker":
+    def __enter__(self):
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *_):
         pass
 
-    def again(self) -> None:
+    def again(self):
         self.asked.append(self._model)
 
-    def sample(self) -> Sample | Failure:
+    def sample(self):
         return next(self._left)
 
 
 def test_sides_take_turns_and_a_failing_one_does_not_stop_the_others(monkeypatch):
-    def good(iterations: int) -> Sample:
+    def good(iterations):
         return Sample(node_iterations=iterations, busy_s=1.0, peak_bytes=1)
 
-    asked: list[str] = []
+    asked = []
     monkeypatch.setattr(FakeWorker, "asked", asked, raising=False)
-    script: dict[str, list[Sample | Failure]] = {
+    script = {
         "a": [good(999), good(1), good(2), good(3)],
         "b": [good(999), good(4), Failure("lost")],
         "c": [Failure("never came")],
@@ -164,14 +163,14 @@ def test_the_first_round_is_found_in_the_log(tmp_path):
 
 
 def test_runs_take_turns_and_one_that_fails_is_not_run_again(tmp_path):
-    order: list[str] = []
+    order = []
 
-    def good(folder: Path) -> float:
+    def good(folder):
         assert not folder.exists()
         order.append("good")
         return 2.0
 
-    def bad(folder: Path) -> float:
+    def bad(folder):
         order.append("bad")
         raise subprocess.TimeoutExpired("run", 1)
 

@@ -1,7 +1,6 @@
 """The benchmark's command line: what it measures, keeps and says at its end."""
 
 import os
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,7 @@ from tools.benches import training as bench
 from tools.benches.jobs import Ceilings
 from tools.benches.report import Machine, Report, load, save
 from tools.benches.run import Measured
-from tools.benches.workloads import WORKLOADS, Bar, Outcome, Row, Workload
+from tools.benches.workloads import WORKLOADS, Bar, Outcome, Row
 
 ROOT = Path(__file__).parents[3]
 
@@ -19,7 +18,7 @@ GOOD = Row(workload="w1", title="W1: digits", bar=Bar(limit=8), value=9.0, low=8
 BAD = Row(workload="start-up", title="start-up", bar=Bar(limit=3), error="no disk")
 
 
-def report(*rows: Row) -> Report:
+def report(*rows):
     return Report(
         date="2026-01-01",
         machine=Machine(cpu="CPU", cores=2, caches=[], memory_gb=24, python="3", torch="2"),
@@ -45,9 +44,7 @@ class Calls(list[tuple[list[str], int, float, Report | None]]):
 def calls(monkeypatch):
     found = Calls()
 
-    def run(
-        workloads: list[Workload], repeats: int, seconds: float, before: Report | None
-    ) -> Iterator[Report]:
+    def run(workloads, repeats, seconds, before):
         if workloads:
             found.append(([w.name for w in workloads], repeats, seconds, before))
             yield report(BAD)
@@ -87,7 +84,7 @@ def test_known_results_are_completed(calls, tmp_path):
     assert calls[0][3] == FULL
 
 
-def ceilings(gflops: float) -> dict[int, Ceilings]:
+def ceilings(gflops):
     return {n: Ceilings(threads=n or 2, gflops=gflops, gbytes_per_s=10.0) for n in (0, 1)}
 
 
@@ -106,7 +103,7 @@ def test_what_is_measured_replaces_what_was_known(monkeypatch):
     assert [one.ceilings[0].gflops for one in reports] == [90.0, 90.0, 100.0]
 
 
-def _results(workload: Workload, good: dict[str, Measured]) -> dict[str, Measured]:
+def _results(workload, good):
     return (
         {name: Measured(error="late") for name in workload.runs}
         if workload.name == "ranks"

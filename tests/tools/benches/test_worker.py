@@ -10,12 +10,12 @@ import pytest
 import torch
 
 from tools.benches import worker as bench_worker
-from tools.benches.jobs import Ceilings, Failure, Job, Sample
+from tools.benches.jobs import Ceilings, Failure, Job
 from tools.benches.worker import Enough, Meter, prepared
 
 
 def test_samples_last_as_long_as_asked_and_leave_nothing_out():
-    answers: list[Sample] = []
+    answers = []
     wanted = iter([True, True, False])
     meter = Meter(1.0, answers.append, lambda: next(wanted))
     told = [(10, 0.4), (20, 1.2), (30, 1.9), (40, 2.3), (50, 3.3)]
@@ -33,9 +33,9 @@ def test_samples_last_as_long_as_asked_and_leave_nothing_out():
 def test_every_side_tells_its_node_iterations(side):
     nodes = 1 if side == "node" else 2
     job = Job(side=side, nodes=nodes, exchange_every=2, batch=4, threads=1)  # type: ignore[arg-type]
-    told: list[tuple[int, float]] = []
+    told = []
 
-    def tell(node_iterations: int, busy_s: float) -> None:
+    def tell(node_iterations, busy_s):
         told.append((node_iterations, busy_s))
         if len(told) == 4:
             raise Enough
@@ -61,9 +61,9 @@ def test_the_simulator_has_the_default_exchange_for_its_size():
 
 
 def test_a_single_resampled_node_trains():
-    told: list[int] = []
+    told = []
 
-    def tell(node_iterations: int, busy_s: float) -> None:
+    def tell(node_iterations, busy_s):
         told.append(node_iterations)
         raise Enough
 
@@ -116,5 +116,5 @@ def test_a_child_that_shares_everything_costs_little():
         child.join()
 
 
-def _peak_of_self() -> int:
+def _peak_of_self():
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024

@@ -11,7 +11,6 @@ from tools.benches.run import Measured
 from tools.benches.workloads import (
     WORKLOADS,
     Bar,
-    Limits,
     Workload,
     against_plain,
     allowed_bytes,
@@ -25,18 +24,18 @@ from tools.benches.workloads import (
     speed,
 )
 
-LIMITS: Limits = {
+LIMITS = {
     0: Ceilings(threads=2, gflops=100, gbytes_per_s=20),
     1: Ceilings(threads=1, gflops=50, gbytes_per_s=10),
 }
 BAR = Bar(limit=8, aim=14)
 
 
-def rates(*per_s: float, peak: int = 5) -> Measured:
+def rates(*per_s, peak=5):
     return Measured(per_s=list(per_s), peak_bytes=peak)
 
 
-def broken(why: str) -> Measured:
+def broken(why):
     return Measured(error=why)
 
 

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from tools.reliability.faulty_link import FaultyLinks, Link
+from tools.reliability.faulty_link import FaultyLinks
 
 LONG_S = 30.0
 
@@ -14,14 +14,14 @@ LONG_S = 30.0
 class Echo:
     """Sends back whatever comes."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.listening = socket.create_server(("127.0.0.1", 0))
         self.address = f"tcp://127.0.0.1:{self.listening.getsockname()[1]}"
-        self.threads: list[threading.Thread] = []
+        self.threads = []
         self.accepting = threading.Thread(target=self.accept, daemon=True)
         self.accepting.start()
 
-    def accept(self) -> None:
+    def accept(self):
         while True:
             try:
                 connection, _ = self.listening.accept()
@@ -31,7 +31,7 @@ class Echo:
             self.threads[-1].start()
 
 
-def echo(connection: socket.socket) -> None:
+def echo(connection):
     with connection:
         try:
             while data := connection.recv(65_536):
@@ -49,12 +49,12 @@ def link():
     there.accepting.join(0.1)
 
 
-def connect(link: Link) -> socket.socket:
+def connect(link):
     host, port = link.address.removeprefix("tcp://").split(":")
     return socket.create_connection((host, int(port)), timeout=LONG_S)
 
 
-def returned(connection: socket.socket, size: int) -> bytes:
+def returned(connection, size):
     found = b""
     while len(found) < size:
         data = connection.recv(size - len(found))

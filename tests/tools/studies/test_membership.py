@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 import torch
 
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from tools.studies import membership as attack_membership
 from tools.studies._settings import with_defaults
@@ -21,7 +20,7 @@ def test_whoever_knows_everything_has_everything():
     assert leak.caught == pytest.approx(0.01, abs=0.006)
 
 
-def prepared(algorithm: str) -> LoadedPlan:
+def prepared(algorithm):
     tables = {"nodes": 2, "images": 32, "iterations": 40, "batch_size": 8, "device": "cpu"}
     return prepare(with_defaults({"algorithm": algorithm, **tables}, at="test"), Path())
 

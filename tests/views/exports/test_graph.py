@@ -4,7 +4,6 @@ Records of the run (`tests/views/conftest.py`) are a second apart, from 0.
 """
 
 import json
-from typing import Any
 
 import networkx as nx
 import pytest
@@ -61,7 +60,7 @@ def test_who_comes_back_was_away(run, tmp_path, write):
 def test_clocks_may_differ(run, tmp_path, write):
     """By the wall clocks of two machines a vector can come before it was sent."""
     run.events.unlink()
-    vector: dict[str, Any] = {"round": 1, "nets": ["G"], "bytes": 1, "exchange": "e"}
+    vector = {"round": 1, "nets": ["G"], "bytes": 1, "exchange": "e"}
     late = [("b", VectorReceived(peer="a", **vector)), ("a", VectorSent(peer="b", **vector))]
     write(run.events, late)
     graph = nx.read_gexf(exported(run, tmp_path, "gexf"))

@@ -38,7 +38,7 @@ NEEDED = {
 
 def events_of(run, path):
     count = write_trace(run, path)
-    events: list[Event] = json.loads(path.read_bytes())["traceEvents"]
+    events = json.loads(path.read_bytes())["traceEvents"]
     assert len(events) == count
     check(events)
     return events
@@ -46,8 +46,8 @@ def events_of(run, path):
 
 def check(events):
     """Types, slices that follow each other in every lane, and arrows with two ends on slices."""
-    lanes: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)
-    ends: defaultdict[int, dict[str, Event]] = defaultdict(dict)
+    lanes = defaultdict(list)
+    ends = defaultdict(dict)
     for event in events:
         phase = event["ph"]
         assert event.keys() - {"ph", *(["tid"] if phase == "M" else [])} == NEEDED[phase], event
@@ -135,8 +135,8 @@ def test_work_follows_work(run, tmp_path, write, time):
 def test_arrows_never_lead_back(run, tmp_path, write):
     """In virtual time all can happen at one moment, and on two machines before its cause."""
     run.events.unlink()
-    vector: dict[str, Any] = {"round": 1, "nets": ["G"], "bytes": 1}
-    lines: list[Any] = [("", RunStarted(config={}, versions={}, time="virtual"))]
+    vector = {"round": 1, "nets": ["G"], "bytes": 1}
+    lines = [("", RunStarted(config={}, versions={}, time="virtual"))]
     for exchange in ("e", "f"):
         lines += [
             ("a", VectorSent(peer="b", exchange=exchange, **vector)),
@@ -151,7 +151,7 @@ def test_arrows_never_lead_back(run, tmp_path, write):
 def test_a_copy_does_not_end_the_way_of_its_vector(run, tmp_path, write):
     """Nor does an arrow end on what else happens at that moment."""
     run.events.unlink()
-    vector: dict[str, Any] = {"round": 1, "nets": ["G"], "exchange": "e"}
+    vector = {"round": 1, "nets": ["G"], "exchange": "e"}
     lines = [
         ("", RunStarted(config={}, versions={}, time="virtual")),
         ("a", VectorSent(peer="b", bytes=1, **vector)),

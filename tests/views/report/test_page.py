@@ -12,7 +12,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, to_tables
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
-    Body,
     NodeStarted,
     NodeStopped,
     PeerLost,
@@ -35,8 +34,8 @@ class Page(HTMLParser):
 
     def __init__(self, html):
         super().__init__()
-        self.tags: set[str] = set()
-        self.attributes: list[tuple[str, str | None]] = []
+        self.tags = set()
+        self.attributes = []
         self.text = ""
         self.feed(html)
 
@@ -125,7 +124,7 @@ def _page_of(texts, folder, write):
     """The page of a run in which each text is everything that can be text."""
     run = RunDirectory.create(folder, name="")
     run.run_toml.write_text("")
-    lines: list[tuple[str, Body]] = []
+    lines = []
     for text in texts:
         said = dict.fromkeys(["algorithm", text], text)
         sent = VectorSent(peer=text, round=1, nets=["G"], exchange=text, bytes=1)
@@ -227,7 +226,7 @@ def test_the_fid_against_all_test_images_has_a_tile(run, write):
     ],
 )
 def test_it_says_whether_the_run_learned(fids, told, tmp_path, write):
-    lines: list[tuple[str, Body]] = [("", RunStarted(config={}, versions={}, real_fid=9.4))]
+    lines = [("", RunStarted(config={}, versions={}, real_fid=9.4))]
     for i, fid in enumerate(fids, 1):
         lines += [(n, Scores(round=i, iterations=10 * i, fid=fid, samples=5)) for n in "ab"]
     write(tmp_path / "log", lines)

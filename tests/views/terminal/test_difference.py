@@ -4,7 +4,7 @@ import pytest
 
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RoundFinished, VectorDropped, VectorMixed
-from p2pgan.views.terminal.difference import Difference, compare, difference_text
+from p2pgan.views.terminal.difference import compare, difference_text
 
 
 @pytest.fixture
@@ -82,7 +82,7 @@ def test_a_node_that_got_no_further(run, other):
 
 
 def test_losses_are_told_by_reason(run, other):
-    difference: Difference = compare(
+    difference = compare(
         run, other(lambda line: None if isinstance(line[1], VectorDropped) else line)
     )
     assert difference.dropped == {"link is down": (1, 0)}

@@ -1,7 +1,5 @@
 """A run on a page, on the run of `conftest.py` and on logs of a few lines."""
 
-from typing import Any
-
 import pytest
 from msgspec.structs import replace
 
@@ -96,7 +94,7 @@ def test_a_name_cannot_write_lines_of_its_own(tmp_path, write):
 
 def test_the_quality_comes_with_its_numbers_of_images(tmp_path, write):
     path = tmp_path / "events.jsonl"
-    figures: dict[str, Any] = dict.fromkeys(QUALITY_FIGURES, 0.5)
+    figures = dict.fromkeys(QUALITY_FIGURES, 0.5)
     sizes = {"samples": 100, "compared": 90, "nearest_samples": 80}
     quality = Quality(round=1, iterations=20, histogram=[0.25, 0.75], **sizes, **figures)
     write(path, [("a", quality)])
@@ -181,7 +179,7 @@ def test_suspected_nodes_are_named_and_those_that_answered_counted(tmp_path, wri
 
 
 def test_each_column_of_a_node_has_its_own_figure(tmp_path, write):
-    at: dict[str, Any] = {"round": 2, "iterations": 40}
+    at = {"round": 2, "iterations": 40}
     scores = Scores(fid=30.0, ms=4.0, samples=5, fid_all=20.0, nodes_all=3, images_all=900, **at)
     trained = RoundFinished(loss_d=0.25, loss_g=0.75, **at)
     write(path := tmp_path / "events.jsonl", [("a", trained), ("a", scores)])

@@ -212,14 +212,14 @@ def test_progress_is_told_now_and_then_for_each_node():
 
 
 def test_a_merged_view_names_time_and_node():
-    said: list[str] = []
+    said = []
     sent = VectorSent(peer="1", round=2, nets=["G"], exchange="x", bytes=4)
     MergedView(said.append).show([record(sent), record(PeerJoined(peer="1"))])
     assert said == ["07:08:09.012 n3       node 1 joined"]
 
 
 def test_a_merged_view_can_hold_itself_to_warnings():
-    said: list[str] = []
+    said = []
     view = MergedView(said.append, warnings_only=True)
     odd = record(Unknown(raw={"kind": "odd"}), kind="odd")
     refused = record(PeerRefused(peer="1", reason="run", by="us"))
@@ -230,7 +230,7 @@ def test_a_merged_view_can_hold_itself_to_warnings():
 def test_a_flood_is_cut_off_and_counted():
     """A node whose peers come and go all the time must not slow the supervisor down."""
     clock = Clock()
-    said: list[str] = []
+    said = []
     view = MergedView(said.append, clock=clock)
     view.show([record(PeerJoined(peer=f"a{i}")) for i in range(LINES_AT_ONCE + 7)])
     assert len(said) == LINES_AT_ONCE
@@ -244,7 +244,7 @@ def test_a_flood_is_cut_off_and_counted():
 
 
 def test_what_is_left_out_of_progress_takes_no_room():
-    said: list[str] = []
+    said = []
     clock = Clock()
     view = MergedView(said.append, clock=clock)
     view.show([record(RoundFinished(round=1, iterations=1))] * 1000)

@@ -1,7 +1,5 @@
 """The story of one node, in its own words and in those of others."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.errors import RecordError
@@ -23,7 +21,7 @@ from p2pgan.record.schema import (
 )
 from p2pgan.views.terminal.story import story_lines, story_of, way_of, way_text
 
-VECTOR: dict[str, Any] = {"round": 1, "nets": ["G"], "bytes": 50}
+VECTOR = {"round": 1, "nets": ["G"], "bytes": 50}
 
 
 def text_of(log, node):
@@ -83,7 +81,7 @@ def test_scores_and_partners(run):
 def test_dropped_and_discarded_are_what_the_summary_calls_so(tmp_path, write):
     """A second copy is neither, and what both ends say of one vector counts once."""
     path = tmp_path / "events.jsonl"
-    fields: dict[str, Any] = {"round": 1, "nets": ["G"]}
+    fields = {"round": 1, "nets": ["G"]}
     write(
         path,
         [
@@ -179,7 +177,7 @@ def test_both_ends_may_disagree(run, write):
 
 
 def test_what_is_not_recorded_one_by_one_was_refused(run, write):
-    fields: dict[str, Any] = {"round": 1, "nets": [], "exchange": "w.1.7", "purpose": "feedback"}
+    fields = {"round": 1, "nets": [], "exchange": "w.1.7", "purpose": "feedback"}
     refused = VectorDropped(peer="w", reason="positions", **fields)
     write(run.node_events("hub"), [("hub", refused)])
     way = way_of(run, "w.1.7")

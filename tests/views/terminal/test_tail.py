@@ -1,8 +1,6 @@
 """Records as lines, chosen by node and kind, and as they come."""
 
-from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import Any
 
 import pytest
 
@@ -161,13 +159,13 @@ def test_names_that_do_not_exist_are_errors(run):
 
 def test_following_shows_what_is_there_then_what_comes(run, lines, write):
     """Also from a node that joins later; the clock of the test writes instead of waiting."""
-    writes: Iterator[Any] = iter(
+    writes = iter(
         [
             lambda: write(run.node_events("late"), [("late", NodeStarted())] * 2),
             lambda: write(run.events, [("a", PeerJoined(peer="late"))]),
         ]
     )
-    waits: list[float] = []
+    waits = []
 
     def sleep(seconds):
         waits.append(seconds)

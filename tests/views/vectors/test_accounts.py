@@ -1,15 +1,12 @@
 """Every vector has one fate, whatever its two ends say of it and in which order."""
 
-from collections.abc import Callable
 from datetime import UTC, datetime
 from itertools import chain, permutations
-from typing import Any
 
 import pytest
 
 from p2pgan.record import schema
 from p2pgan.record.schema import (
-    Body,
     NodeStarted,
     NodeStopped,
     Record,
@@ -23,12 +20,11 @@ from p2pgan.views.vectors.accounts import GIVEN_UP_MAX, Accounts, Drop, OpenVect
 from p2pgan.views.vectors.exchanges import VectorTally
 from tests.views.moves import record
 
-Step = tuple[str, Body]
-COMMON: dict[str, Any] = {"round": 3, "nets": ["G"], "exchange": "a.1.7"}
+COMMON = {"round": 3, "nets": ["G"], "exchange": "a.1.7"}
 
-SENT: Step = "a", VectorSent(peer="b", bytes=4, **COMMON)
-TAKEN: Step = "b", VectorReceived(peer="a", bytes=4, **COMMON)
-MIXED: Step = "b", VectorMixed(peer="a", **COMMON)
+SENT = "a", VectorSent(peer="b", bytes=4, **COMMON)
+TAKEN = "b", VectorReceived(peer="a", bytes=4, **COMMON)
+MIXED = "b", VectorMixed(peer="a", **COMMON)
 
 
 def drop(node, reason):
@@ -98,8 +94,8 @@ def test_copies_are_counted_apart():
     assert counted([SENT, drop("b", "busy"), drop("b", "repeated")]).copies == 1
 
 
-BEGIN: Callable[[str], Step] = lambda node: (node, NodeStarted())  # noqa: E731
-END: Callable[[str], Step] = lambda node: (  # noqa: E731
+BEGIN = lambda node: (node, NodeStarted())  # noqa: E731
+END = lambda node: (  # noqa: E731
     node,
     NodeStopped(reason="finished", iterations=1, rounds=1),
 )
@@ -133,7 +129,7 @@ def test_memory_is_bounded_by_what_is_on_its_way():
     """Of vectors that were given up, as many are remembered as receivers still take."""
     accounts = Accounts()
     for number in range(3 * GIVEN_UP_MAX):
-        fields: dict[str, Any] = {
+        fields = {
             "peer": "b",
             "round": 1,
             "nets": ["G"],

@@ -1,7 +1,6 @@
 """Vectors counted by edge and node, on the run of `conftest.py`."""
 
 from collections import Counter
-from typing import Any
 
 import numpy as np
 import numpy.testing as npt
@@ -92,7 +91,7 @@ def test_only_vectors_of_some_rounds(run):
 
 def test_what_is_not_recorded_one_by_one_has_refusals_of_its_own(tmp_path, write):
     """Both ends write of them, and nobody says that they were sent."""
-    fields: dict[str, Any] = {"round": 1, "nets": [], "exchange": "w.1.7", "purpose": "feedback"}
+    fields = {"round": 1, "nets": [], "exchange": "w.1.7", "purpose": "feedback"}
     path = tmp_path / "events.jsonl"
     write(
         path,
@@ -127,9 +126,9 @@ def test_counting_equals_a_loop_over_the_list(tmp_path_factory, write, data):
             max_size=30,
         )
     )
-    lines: list[Any] = []
+    lines = []
     for index, (sender, receiver, size, fate) in enumerate(history):
-        common: dict[str, Any] = {"round": 1, "nets": ["G"], "exchange": f"e{index}"}
+        common = {"round": 1, "nets": ["G"], "exchange": f"e{index}"}
         lines.append((sender, VectorSent(peer=receiver, bytes=size, **common)))
         if fate == "received":
             lines.append((receiver, VectorReceived(peer=sender, bytes=size, **common)))

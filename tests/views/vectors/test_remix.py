@@ -14,7 +14,7 @@ from p2pgan.record.schema import (
     VectorReturned,
 )
 from p2pgan.types import COORDINATOR, NETS
-from p2pgan.views.vectors.remix import Lineage, MixingMode, Remix, Vector, as_long
+from p2pgan.views.vectors.remix import Lineage, MixingMode, Remix, as_long
 from tests.views.moves import finished, mixed, record, sent
 
 START = {"a": 0.0, "b": 8.0, "c": 16.0, COORDINATOR: 0.0}
@@ -142,7 +142,7 @@ def test_other_networks_are_passed_over():
 
 
 def test_vectors_grow_with_the_nodes():
-    vector: Vector = np.array([1.0, 2.0])
+    vector = np.array([1.0, 2.0])
     assert as_long(vector, 4).tolist() == [1, 2, 0, 0]
     assert as_long(vector, 1) is vector
 

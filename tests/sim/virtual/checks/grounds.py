@@ -14,7 +14,7 @@ from p2pgan.sim.virtual.checks.invariant import Ground, OutageHistory
 from p2pgan.sim.virtual.standin import stand_in
 
 
-def ground_of(now: float, down: str = "", **settings) -> Ground:
+def ground_of(now, down="", **settings):
     """Three neighbors that have trained since time 0, except those that are `down`."""
     design = stand_in(RunConfig(**{"algorithm": "gossip", **settings}, nodes=3, overlay="complete"))
     living = [node for node in design.nodes if node not in down]
@@ -38,6 +38,6 @@ def ground_of(now: float, down: str = "", **settings) -> Ground:
     )
 
 
-def finding(complaint: str):
+def finding(complaint):
     """Expects a check to fail with these words, or to pass if there are none."""
     return pytest.raises(CheckFailed, match=complaint) if complaint else nullcontext()

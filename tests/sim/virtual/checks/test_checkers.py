@@ -1,7 +1,5 @@
 """Checks that follow a sample of the nodes: what they still find, and that they change nothing."""
 
-from pathlib import Path
-
 import msgspec
 import pytest
 
@@ -14,7 +12,7 @@ from tests.sim.virtual.trials import TRIAL_NODES, Recorded, clean_trial
 from tools.trials import DURATION_S, END_S, checked_run, drawn
 
 
-def sampled_trace(seed: int, folder: Path, check_nodes: int) -> str:
+def sampled_trace(seed, folder, check_nodes):
     config = drawn(seed, TRIAL_NODES)
     virtual = msgspec.structs.replace(config.virtual, check_nodes=check_nodes)
     run = checked_run(msgspec.structs.replace(config, virtual=virtual), folder)
@@ -47,7 +45,7 @@ def test_only_followed_nodes_have_a_story(tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize(("check_nodes", "sweeps"), [(3, SWEEPS_PER_WHOLE), (2, 1)])
 def test_a_sample_sweeps_the_whole_overlay_rarely(check_nodes, sweeps, tmp_path, monkeypatch):
-    swept: list[LinksHeal] = []
+    swept = []
     monkeypatch.setattr(LinksHeal, "sweep", lambda self: swept.append(self))
     Recorded(tmp_path, virtual={"check_nodes": check_nodes}).until(SWEEPS_PER_WHOLE * SWEEP_S)
     assert len(swept) == sweeps

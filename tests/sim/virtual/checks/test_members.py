@@ -103,7 +103,7 @@ def test_time_limits_start_anew_when_a_fault_ends(kind, during):
     assert history.whole_since_s() == (9 if kind == "partition" else 0)
 
 
-def linked(ground, *views: str):
+def linked(ground, *views):
     """Makes each node ready for exactly the nodes of its view."""
     for node, view in zip("012", views, strict=True):
         machine = ground.peer(node)

@@ -1,10 +1,8 @@
 """Endless waits, growing queues, torn checkpoints and doubled discriminators are found."""
 
-from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -28,11 +26,11 @@ from tests.sim.virtual.trials import Recorded
 
 
 @contextmanager
-def forgotten(monkeypatch: pytest.MonkeyPatch, *names: str) -> Iterator[None]:
+def forgotten(monkeypatch, *names):
     """Timers of these names are set, and never fire."""
     fire = Timers._fire
 
-    def maybe(timers: Timers, name: str) -> None:
+    def maybe(timers, name):
         if name not in names:
             fire(timers, name)
 
@@ -41,7 +39,7 @@ def forgotten(monkeypatch: pytest.MonkeyPatch, *names: str) -> Iterator[None]:
         yield
 
 
-def phase_of(recorded: Recorded, node: str) -> str:
+def phase_of(recorded, node):
     machine = recorded.world.members[node].machine
     assert machine is not None
     return machine.phase.value
@@ -115,7 +113,7 @@ def test_memory_of_vectors_is_bounded(tmp_path, monkeypatch):
 def test_queues_are_bounded(tmp_path, what):
     recorded = Recorded(tmp_path).until(15.0)
     connection = recorded.world.network._connections["1", "2"]
-    frames: list[bytes | memoryview] = [b"x"]
+    frames = [b"x"]
     if what == "messages in flight":
         assert connection.session is not None
         connection.session.back.in_flight = 66
@@ -155,7 +153,7 @@ def test_one_that_stays_though_it_was_taken_is_found_out(tmp_path, monkeypatch):
     """The node that gives first goes on with what it has given."""
     keep = Swaps.keep
 
-    def greedy(self: Swaps, arrival: Any) -> None:
+    def greedy(self, arrival):
         held = self._held
         keep(self, arrival)
         if arrival.answers:

@@ -10,7 +10,7 @@ from p2pgan.sim.virtual.world import MachineStep
 from tests.sim.virtual.trials import Recorded
 
 
-def moment_of(number: int) -> MachineStep:
+def moment_of(number):
     return MachineStep(
         now=number / 3,
         node="a",

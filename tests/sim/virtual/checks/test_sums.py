@@ -1,20 +1,17 @@
 """Lost or doubled mass, wrong mixtures and wrong sums of statistics are found."""
 
 import itertools
-from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 from unittest.mock import Mock
 
 import numpy as np
 import pytest
 import torch
 from msgspec.structs import replace
-from torch import Tensor
 
 import p2pgan.mixing.robust
 from p2pgan.errors import CheckFailed
-from p2pgan.mixing.averaging import Incoming, SumWeights, merge
+from p2pgan.mixing.averaging import SumWeights, merge
 from p2pgan.mixing.secure_sum import WORD
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.protocol import events as ev
@@ -30,7 +27,7 @@ from tests.sim.virtual.trials import Recorded, config_of
 from tools.trials import checked_run
 
 
-def recorded(folder: Path, **changes: Any) -> Recorded:
+def recorded(folder, **changes):
     """Three nodes that part with mass, and do not train."""
     virtual = {"train": "none"} | changes.pop("virtual", {})
     return Recorded(folder, algorithm="push-sum", virtual=virtual, **changes)
@@ -43,22 +40,22 @@ def test_mass_goes_round(tmp_path):
     run.find("vector_mixed")
 
 
-def too_heavy(patch: pytest.MonkeyPatch) -> None:
+def too_heavy(patch):
     """A node that merges counts a little more than it should."""
     take = SumWeights.take
     patch.setattr(SumWeights, "take", lambda self, weight: take(self, weight + 1e-6))
 
 
-def kept_back(patch: pytest.MonkeyPatch) -> None:
+def kept_back(patch):
     """What has come is not merged."""
     patch.setattr(PushSum, "take", lambda self, round: None)
 
 
-def merged_twice(patch: pytest.MonkeyPatch) -> None:
+def merged_twice(patch):
     """What was merged stays in the inbox."""
     take = Exchanges.take
 
-    def greedy(self: Exchanges, purpose: Any = None) -> Any:
+    def greedy(self, purpose=None):
         kept = dict(self.inbox)
         taken = take(self, purpose)
         self.inbox.update(kept)
@@ -67,31 +64,31 @@ def merged_twice(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Exchanges, "take", greedy)
 
 
-def forgotten(patch: pytest.MonkeyPatch) -> None:
+def forgotten(patch):
     """A piece is forgotten as soon as it is sent."""
     begin = Retransmitter.begin
 
-    def careless(self: Retransmitter, exchange: str, weight: float = 0.0) -> None:
+    def careless(self, exchange, weight=0.0):
         begin(self, exchange, weight)
         self._core.emit(do.Forget(exchange=exchange))
 
     patch.setattr(Retransmitter, "begin", careless)
 
 
-def superseded(patch: pytest.MonkeyPatch) -> None:
+def superseded(patch):
     """What has come is thrown away by who goes on."""
 
-    def drop(self: PushSum, arrival: Any) -> None:
+    def drop(self, arrival):
         self.exchanges.discard((arrival,), "superseded")
 
     patch.setattr(PushSum, "keep", drop)
 
 
-def drifting(patch: pytest.MonkeyPatch) -> None:
+def drifting(patch):
     """A merged network is moved on its way."""
     mix = CohortWork.mix
 
-    def shaky(self: CohortWork, order: do.Mix) -> Any:
+    def shaky(self, order):
         given = mix(self, order)
         self._own("G").add_(1e-3)
         return given
@@ -152,13 +149,13 @@ def test_a_mixture_is_the_stated_one(tmp_path):
         recorded.checkers.watch(moment)
 
 
-def unweighted(own_P: Tensor, incoming: list[Incoming], own_weight: float) -> list[float]:
+def unweighted(own_P, incoming, own_weight):
     """Everything counts the same."""
     del own_weight
     return merge(own_P, [came._replace(weight=1.0) for came in incoming])
 
 
-def without_bases(own_P: Tensor, incoming: list[Incoming], own_weight: float) -> list[float]:
+def without_bases(own_P, incoming, own_weight):
     """Half of what came is added, not of the difference."""
     for came in incoming:
         assert came.base_P is not None
@@ -198,11 +195,11 @@ def test_sums_of_statistics_are_checked(tmp_path, monkeypatch):
     assert "--statistics" in caught.value.hint
 
 
-def at(node: str) -> SimpleNamespace:
+def at(node):
     return SimpleNamespace(node=node, now=0.0)
 
 
-def logs(check, node: str, kind: type, **fields: Any) -> None:
+def logs(check, node, kind, **fields):
     check.records()[schema.kind_of(kind)](at(node), SimpleNamespace(body=SimpleNamespace(**fields)))
 
 
@@ -216,7 +213,7 @@ def logs(check, node: str, kind: type, **fields: Any) -> None:
     ],
 )
 def test_a_secure_sum_is_exact_large_enough_and_apart_from_all_others(totals, complaint):
-    def words(number) -> bytes:
+    def words(number):
         return np.array([int(number)], WORD).tobytes()
 
     ground = ground_of(0)
@@ -235,7 +232,7 @@ def test_a_node_reveals_only_one_unmasking_key(again, complaint):
         CommonSums(ground_of(0)).orders()[do.Send](at("0"), Mock(message=Mock(Summing, rows=rows)))
 
 
-def half_sent() -> Masses:
+def half_sent():
     """Returns the check after node 0 has sent half of its weight to node 1, as exchange `x`."""
     ground = ground_of(0, algorithm="push-sum")
     check = Masses(ground, SimpleNamespace(exchanged=dict.fromkeys("GD", torch.zeros(3, 1))))

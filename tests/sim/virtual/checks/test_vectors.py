@@ -10,7 +10,6 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Hello, VectorAck, Welcome
 from p2pgan.record.schema import NodeStopped
 from p2pgan.sim.virtual.checks.vectors import parsed
-from p2pgan.sim.virtual.world import MachineStep
 from tests.sim.virtual.trials import Recorded, said, without
 
 
@@ -20,7 +19,7 @@ def recorded(tmp_path):
     return Recorded(tmp_path).until(31.0)
 
 
-def complaint(recorded: Recorded, *moments: MachineStep) -> CheckFailed:
+def complaint(recorded, *moments):
     """What the check says of what comes now."""
     for moment in moments[:-1]:
         recorded.checkers.watch(moment)
