@@ -1,38 +1,22 @@
-"""Foresees a run: its time and traffic, what fits its time limit, and whether it will fail.
-
-In lockstep all nodes make the same iterations, so such a run stores those and not its time limit.
-"""
+"""Forecasts a run's time and traffic, and tells them with its model before it begins."""
 
 import math
 import time
 from collections import Counter
-from collections.abc import Collection, Iterator
-from contextlib import suppress
+from collections.abc import Iterator
 from itertools import product
-from pathlib import Path
 from statistics import fmean
 from typing import Final, NamedTuple
 
-import numpy as np
-from msgspec.structs import replace
-
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import OWN, SITES
-from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.gan.models import is_single
-from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.plan.compatibility import conflicts
-from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.prepare import prepare_all, with_model
 from p2pgan.plan.promise import notice
 from p2pgan.plan.reading import has_own
-from p2pgan.plan.scoring_time import CLOSING_SCORINGS, sample_s, scores_in_time
-from p2pgan.plan.situation import LONG_ITERATIONS
+from p2pgan.plan.scoring_time import CLOSING_SCORINGS, sample_s
 from p2pgan.plan.traffic_formulas import communication
-from p2pgan.record.verdict import class_skew, minds_skew, too_short
+from p2pgan.record.verdict import too_short
 from p2pgan.results.gaps import shortness
 from p2pgan.results.mask_check import route_lines
 from p2pgan.text.notes import Say
@@ -79,6 +63,11 @@ class Forecast(NamedTuple):
         if is_one_node:
             nodes, threads = 1, plan.config.daemon.threads
         return cls(plan, spent_s / count * nodes / min(nodes, threads), is_one_node)
+
+    @property
+    def cores(self) -> int:
+        """The processor seconds that the run takes in a second."""
+        return min(self.plan.round_nodes, self.plan.threads)
 
     def fitting(self, seconds: float, done: int = 0) -> float:
         """Returns the iterations that take so long, after `done` earlier ones."""
@@ -236,116 +225,3 @@ def brief(plan: LoadedPlan, say: Say, *, is_virtual: bool = False) -> None:
         lines = Forecast.of(plan).lines()
     for line in lines:
         say(line)
-
-
-def no_common_clock() -> ConfigError:
-    """Returns the error for a time limit under `torchrun`."""
-    message = "the processes of `torchrun` must agree on the number of iterations in advance"
-    return ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
-
-
-def check_open_length(config: RunConfig) -> None:
-    """Raises `ConfigError` if a run must know its iterations before it begins."""
-    if config.privacy.is_on:
-        raise ConfigError(
-            message="a private run takes no time limit: DP-SGD needs a fixed number of iterations, "
-            "so that its ε can be computed, and a mixture is fitted once",
-            at="privacy",
-            hint="give iterations, such as `-i 3000`, or only `privacy.epsilon` for a better model",
-        )
-    if config.coordinator.lose_every:
-        message = "a run that loses workers on purpose needs a fixed number of iterations"
-        raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
-
-
-def length_in_time(
-    forecast: Forecast, minutes: float, given: Collection[str], say: Say
-) -> dict[str, int]:
-    """Returns the iterations and scores of a run in lockstep that should fit into `minutes`.
-
-    `given` has the keys that the user has set.
-    """
-    plan, score = forecast.plan, forecast.plan.config.score
-    rounds = max(2, round(forecast.fitting(60 * minutes) / plan.exchange_every))
-    values = {"iterations": rounds * plan.exchange_every}
-    values |= scores_in_time(score, sample_s(plan), 60 * minutes, given)
-    if samples := values.get("score.samples"):
-        say(f"scores: {samples} images each, to leave the time to training (`score.samples`)")
-    # The small networks of built-in data train much faster together than the forecast says.
-    if score.every is None and not is_built_in(plan.config):
-        values["score.every"] = max(1, round(rounds / values.get("score.times", score.times)))
-    return values
-
-
-def smaller_batch(forecast: Forecast, seconds: float, given: Collection[str]) -> dict[str, int]:
-    """Returns the small `batch_size` if too few large batches fit into `seconds`, else nothing.
-
-    The defaults are chosen before the run's speed is known, so they assume a long run.
-
-    Args:
-        forecast: the run with these defaults.
-        given: the keys that the user has set.
-    """
-    plan = forecast.plan
-    usual = plan.model.batch_size
-    is_enlarged = "batch_size" not in given and plan.config.batch_size != usual
-    is_enlarged &= plan.model.kind.traits.has_large_batch
-    if not is_enlarged or plan.device.type != "cpu":
-        return {}
-    return {"batch_size": usual} if seconds / forecast.iteration_s < LONG_ITERATIONS else {}
-
-
-SKEW_MAX: Final = 0.3
-"""The `class_skew` above which averaging fails (`docs/methods/algorithms.md`)."""
-
-_AVERAGING: Final = ("average", "sum-weights", "push-sum", "pairwise", "federated")
-"""The families of algorithms in which a discriminator learns from one node's images at a time."""
-
-_REMEDIES: Final = ("gossip-swap", "gossip-samples")
-
-
-def is_at_risk(config: RunConfig) -> bool:
-    """Returns whether a run with these settings would fail if its nodes held different classes.
-
-    It reads no images. `config` must name its model.
-    """
-    chosen, source = ALGORITHMS.get(config.algorithm), config.dataset.partition(":")[0]
-    is_plain = minds_skew(config.model) and not is_single(config.model)
-    is_averaged = chosen is not None and chosen.family in _AVERAGING
-    is_mended = config.train.tracking or config.replay.share
-    may_differ = source == SITES or (source != OWN and config.partition != "iid")
-    return is_plain and is_averaged and may_differ and not is_mended
-
-
-def foreseen_failure(config: RunConfig, asked: RunConfig, clock: Clock, data_dir: Path) -> str:
-    """Does as `failure_warning` for a run whose images have not been read yet."""
-    with suppress(P2PGanError):  # the run's start reports it, with its notes on the images
-        if config.virtual.train == "networks" and is_at_risk(with_model(config)):
-            return failure_warning(prepare_all(config, data_dir), asked, clock)
-    return ""
-
-
-def failure_warning(plan: LoadedPlan, asked: RunConfig, clock: Clock) -> str:
-    """Returns a warning if the run averages plain GANs over very unlike nodes; else nothing.
-
-    `asked` has the settings before the defaults, since a remedy gets its own.
-    """
-    config, data = plan.config, plan.dataset
-    if not (is_at_risk(config) and plan.shards):
-        return ""
-    counts = [np.bincount(data.labels[own], minlength=data.classes) for own in plan.shards.values()]
-    if class_skew(np.array(counts)) <= SKEW_MAX:
-        return ""
-    asked = replace(asked, model=config.model)
-    names = [
-        f"`{name}`"
-        for name in _REMEDIES
-        if not conflicts(replace(asked, algorithm=name), clock, ALGORITHMS[name])
-    ]
-    remedy = (
-        f"use the algorithm {' or '.join(names)}" if names else "see `docs/methods/algorithms.md`"
-    )
-    return (
-        f"warning: this run will probably fail: its nodes hold very different classes, and "
-        f"`{config.algorithm}` cannot average `{config.model}` over such nodes; {remedy}"
-    )

@@ -10,11 +10,11 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from p2pgan.api.paths import absolute, data_dir
+from p2pgan.api.paths import absolute
+from p2pgan.api.planning import Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.config.image_form import sample_size
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import flat
 from p2pgan.data.briefing import is_of_plan
 from p2pgan.data.images.cache import private
 from p2pgan.data.images.fitting import evenly_spaced, reading_progress
@@ -29,7 +29,6 @@ from p2pgan.gan.models import model
 from p2pgan.gan.sampler import stretched
 from p2pgan.gan.sites.family import SiteImages
 from p2pgan.pixels import to_float
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.min_patients import (
     census_of,
     check_applicable,
@@ -38,7 +37,6 @@ from p2pgan.plan.min_patients import (
     whole_shards,
 )
 from p2pgan.plan.reading import check_labeled, check_masks, read_sites, wanted_shape, with_masks
-from p2pgan.plan.resolver import best_settings
 from p2pgan.record.problems import disagreement_text
 from p2pgan.record.schema import Disagreement
 from p2pgan.results.gaps import disagreements
@@ -66,11 +64,10 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
     """
     paths = [path] if isinstance(path, Path) else path
     _check_outside(sheet, paths)
-    config, said = sources.with_sites(paths).config(), list[str]()
+    request, said = Request.of(sources.with_sites(paths), "lockstep"), list[str]()
+    config = with_masks(choose_settings(request, say, fetches=False).config)
     try:
         with reading_progress(say):
-            best = best_settings(config, flat(sources.given()), "all nodes", data_dir())
-            config = with_masks(with_settings(config, best))
             check_masks(config)
             wanted = wanted_shape(config, model(config.model or "mlp-digits").image_shape)
             wanted = replace(wanted, is_shared=True, shows_skipped=True)

@@ -2,17 +2,17 @@
 
 import dataclasses
 import math
-import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, Final
 
 from msgspec.structs import replace
 
-from p2pgan.api.briefing import Forecast, foreseen_failure, smaller_batch
+from p2pgan.api.briefing import Forecast
 from p2pgan.api.paths import data_dir
-from p2pgan.api.planning import Request, choose_settings
+from p2pgan.api.planning import Request, choose_settings, plan_run
 from p2pgan.api.sources import Sources, check_clock, check_clock_applies
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.comparison.grid import AXES, TOTAL_BATCH, Grid, PlannedRun, plan, without_a_run
@@ -24,19 +24,17 @@ from p2pgan.comparison.play import (
     makes_own_images,
     with_defaults,
 )
-from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import RANDOM
 from p2pgan.config.toml import config_from, flat, keys, value_of
 from p2pgan.config.values import check
-from p2pgan.errors import ConfigError, RecordError
+from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import KEYS, with_settings
 from p2pgan.plan.images import unheard
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all, with_model
-from p2pgan.plan.scoring_time import sample_s, scores_in_time
+from p2pgan.plan.validation import failure_warning, is_at_risk
 from p2pgan.record.verdict import too_short
 from p2pgan.text.notes import Say
 from p2pgan.text.wording import left_text
@@ -72,40 +70,22 @@ def checked_minutes(minutes: float | None, stored: Manifest, given: Collection[s
     return float(minutes or stored.minutes)
 
 
-def timed(run: PlannedRun, minutes: float) -> PlannedRun:
-    """Returns the run with a limit of `minutes`, and the iterations that should fit into it.
-
-    The run corrects that estimate after each round.
-    """
-    run, config = run._replace(cell=replace(run.cell, minutes=minutes)), run.config
-    if model_kind(config.model).traits.is_private:  # fitting takes seconds
-        return run
-    if config.privacy.is_on:
-        with in_run(run.cell):
-            message = "DP-SGD needs a fixed number of iterations, so that its ε can be computed"
-            raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
-    forecast = _forecast(run)
-    is_open = "batch_size" in run.cell.defaults and config.device in ("auto", "cpu")
-    if is_open and (batch := smaller_batch(forecast, 60 * minutes / _cores(forecast), given=())):
-        run = with_defaults(run, batch)
-        forecast = _forecast(run)
-    iterations = max(1, round(forecast.fitting(60 * minutes / _cores(forecast))))
-    if iterations <= forecast.plan.exchange_every:
-        iterations = _tried(forecast.plan, minutes)
-    values = {"iterations": iterations}
-    if config.score.every is None:
-        rounds = iterations / forecast.plan.exchange_every
-        values["score.every"] = max(1, round(rounds / _score_times(run, forecast)))
-    return with_defaults(run, values)
-
-
-def _score_times(run: PlannedRun, forecast: Forecast) -> int:
-    """Returns how often a timed run scores. All runs keep their samples, to stay comparable."""
-    score, limit_s = run.config.score, 60 * run.cell.minutes
-    if "score.times" not in run.cell.defaults:
-        return score.times
-    fewer = scores_in_time(score, sample_s(forecast.plan), limit_s, given=())
-    return max(2, fewer.get("score.times", score.times))  # a curve needs two points
+def timed(run: PlannedRun, minutes: float, sources: Sources) -> PlannedRun:
+    """Returns the run with a limit of `minutes`, and the iterations that should fit into it."""
+    run = run._replace(cell=replace(run.cell, minutes=minutes))
+    is_open = run.config.device in ("auto", "cpu")  # a GPU keeps the large batch
+    request = Request(
+        sources=sources,
+        clock="lockstep",
+        config=_on_this_machine(run.config),
+        given={*keys()} - run.cell.defaults.keys() | (set() if is_open else {"batch_size"}),
+        is_new=False,
+        minutes=minutes,
+        is_processor_time=True,
+    )
+    with in_run(run.cell):
+        start = plan_run(request, unheard, unheard)
+    return with_defaults(run, {key: value_of(start.plan.config, key) for key in start.fitted})
 
 
 def shortness_lines(cells: Iterable[Cell]) -> list[str]:
@@ -121,36 +101,30 @@ def length_line(runs: Sequence[PlannedRun], seeds: int, minutes: float) -> str:
         each, total = (left_text(60 * minutes * count) for count in (1, len(runs) * seeds))
         return f"each run trains for {each} of processor time: {total} in all, plus scoring"
     lengths = [(_forecast(run), run.config.iterations) for run in runs]
-    total_s = seeds * sum(_cores(one) * one.seconds(iterations) for one, iterations in lengths)
+    total_s = seeds * sum(one.cores * one.seconds(iterations) for one, iterations in lengths)
     line = f"expected: about {left_text(total_s)} of processor time in all, plus scoring"
     if total_s > 5 * 60 * len(runs) * seeds and not any(run.config.privacy.is_on for run in runs):
         line += "; `--minutes 5` gives each run 5 minutes instead of equal iterations"
     return line
 
 
-def _tried(plan: LoadedPlan, minutes: float) -> int:
-    """Trains a copy of one node for its share of `minutes`, and returns how far it came.
-
-    A run of one round cannot correct its length. The trial ends once there is time for a second.
-    """
-    cohort, count = plan.cohort([next(iter(plan.shards))], threads=1), 0
-    end_s = time.thread_time() + 60 * minutes / plan.round_nodes
-    while count == 0 or (time.thread_time() < end_s and count <= plan.exchange_every):
-        cohort.train(1)
-        count += 1
-    return count
-
-
 def _forecast(run: PlannedRun) -> Forecast:
-    """Measures a run's speed on this machine, which may lack the GPUs of a cluster's jobs."""
-    device = "cpu" if run.config.device == "cpu" else "auto"
     with in_run(run.cell):
-        return Forecast.of(prepare_all(replace(run.config, device=device), data_dir()))
+        return Forecast.of(prepare_all(_on_this_machine(run.config), data_dir()))
 
 
-def _cores(forecast: Forecast) -> int:
-    """Returns the processor seconds that a run takes in a second."""
-    return min(forecast.plan.round_nodes, forecast.plan.threads)
+def _on_this_machine(config: RunConfig) -> RunConfig:
+    """Returns the settings for timing a run here, which may lack the GPUs of a cluster's jobs."""
+    return replace(config, device="cpu" if config.device == "cpu" else "auto")
+
+
+def _foreseen_failure(config: RunConfig, request: Request) -> str:
+    """Does as `failure_warning` for a run whose images have not been read yet."""
+    with suppress(P2PGanError):  # the run's start reports it, with its notes on the images
+        if config.virtual.train == "networks" and is_at_risk(with_model(config)):
+            plan = prepare_all(config, data_dir())
+            return failure_warning(plan, request.config, request.clock, request.title)
+    return ""
 
 
 _SCORING: Final = {
@@ -222,7 +196,7 @@ class Planner:
         self._check_effects(base, [*new.values()], grid)
         self._tell([*new.values()], grid, left_out, minutes)
         for group, run in new.items():
-            cells[group] = timed(run, minutes).cell if minutes else run.cell
+            cells[group] = timed(run, minutes, self.sources).cell if minutes else run.cell
         if minutes and self.say is not None and makes_own_images(base):
             for line in shortness_lines(cells[group] for group in new):
                 self.say(line)
@@ -296,7 +270,6 @@ class Planner:
         """Returns a new run with the defaults that `simulate` would give it."""
 
         def warn(line: str) -> None:
-            line = line.replace("this run", label_of(run.cell), 1)
             if line not in self._warned:
                 self._warned.add(line)
                 self.warn(line)
@@ -306,10 +279,9 @@ class Planner:
             shortest = min(grid.vary.get("iterations", [run.config.iterations]))
             config = with_settings(run.config, {"iterations": shortest})
             request = self._request(config, run.cell.clock, self._given_in(run, grid))
+            request = dataclasses.replace(request, title=label_of(run.cell))
             tuned = with_defaults(run, choose_settings(request, warn).values)
-        if self._given and (
-            line := foreseen_failure(tuned.config, run.config, run.cell.clock, data_dir())
-        ):
+        if self._given and (line := _foreseen_failure(tuned.config, request)):
             warn(line)
         return tuned
 

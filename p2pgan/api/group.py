@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from p2pgan.api.paths import data_dir
+from p2pgan.api.planning import Daemon, Request, choose_settings
 from p2pgan.api.sources import Sources
 from p2pgan.config.image_form import ANY, MEANING_KEYS
 from p2pgan.config.run import RunConfig
@@ -41,11 +41,9 @@ from p2pgan.plan.inheritance import (
     with_new_classes,
 )
 from p2pgan.plan.prepare import check_without_images
-from p2pgan.plan.resolver import resolve
-from p2pgan.plan.situation import Situation
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.escaping import printable
-from p2pgan.text.notes import Say
+from p2pgan.text.notes import Say, silent
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import is_own
 
@@ -171,15 +169,15 @@ def check_group(group: Overlay, last: Overlay | None) -> None:
 
 
 def _try(config: RunConfig, group: Overlay, site: Survey | None) -> None:
-    run = Situation(
+    request = Request(
+        sources=Sources({}),
+        clock="daemons",
         config=config,
         given=flat(settings_in(group, group.name)),
-        way="daemon",
-        data_dir=data_dir(),
-        sites=[site] * len(group.nodes) if site else [],
-        has_met=site is not None,
+        is_new=True,
+        daemon=Daemon("", [site] * len(group.nodes) if site else []),
     )
-    resolved = resolve(run).run
+    resolved = choose_settings(request, silent, fetches=False).run
     check_without_images(resolved.config, [np.arange(_IMAGES)])
     is_replayed = resolved.model.kind.traits.relays_rows and resolved.config.robust.is_trusting
     if (kept := history_of(group).kept) and not is_replayed:

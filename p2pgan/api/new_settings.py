@@ -45,6 +45,7 @@ def settings_of_new_run(
         say: is told what the command would warn of.
     """
     request, reasons = _request_of(command, sources, data, say, clock)
+    request = replace(request, will_start=False)
     try:
         start = plan_run(request, say, _warnings(say), 0.0 if command == "train" else None)
         config, reasons = start.plan.config, {**reasons, **start.defaults}
@@ -79,7 +80,8 @@ def _request_of(
         return request, {}
     base, _ = base_of(request.sources, None, ComparisonDirectory(temporary("compare")))
     final = {"score.final_samples": base.score.final_samples}
-    request = replace(request, config=with_settings(request.config, final))
+    config = with_settings(request.config, final)
+    request = replace(request, config=config, is_processor_time=clock == "lockstep")
     return request, dict.fromkeys(final, "a comparison measures the final quality")
 
 

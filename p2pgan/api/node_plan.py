@@ -486,9 +486,8 @@ def _joining(
             raise
         hint = "this path came from the node you joined; give yours with `--dataset folder:PATH`"
         raise error.changed(hint=hint) from None
-    except DataError as error:
-        if "`classes`" in (error.hint or ""):  # a newcomer cannot change the run's classes
-            check_classes(config, given)
+    except DataError:
+        check_classes(config, given)  # a newcomer cannot change the run's classes
         raise
     join_directory(plan, directory, charter.run, new.node, resume=options.resume)
     if config.data is not None:

@@ -3,8 +3,9 @@
     Sources ──Request.of──▶ Request ──choose_settings──▶ settings ──prepared──▶ plan
 
 `plan_run` takes these steps for a new run of all nodes, and for one daemon. Simulators and daemons
-run the plan as it is. A resumed simulation takes only the last step. A comparison takes the steps
-one by one, since it chooses some settings across its runs.
+run the plan as it is. A resumed simulation takes only the last step, and `data check` and
+`overlay new`, which start no run, only the first two. A comparison aligns the scorers of its runs
+after the second step, and then hands each to `plan_run` if it has a time limit.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -14,19 +15,16 @@ from typing import Any, Final, Literal, NamedTuple
 
 from msgspec import structs
 
-from p2pgan.api.briefing import (
-    Forecast,
-    brief,
+from p2pgan.api.briefing import Forecast, brief, is_instant, tell_counts
+from p2pgan.api.paths import data_dir
+from p2pgan.api.sources import Layer, Sources, check_clock
+from p2pgan.api.time_limit import (
     check_open_length,
-    failure_warning,
-    is_instant,
+    length_in_processor_time,
     length_in_time,
     no_common_clock,
     smaller_batch,
-    tell_counts,
 )
-from p2pgan.api.paths import data_dir
-from p2pgan.api.sources import Layer, Sources, check_clock
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, config_from, flat, keys, value_of
@@ -50,6 +48,7 @@ from p2pgan.plan.resolver import Resolved, fetch_model_weights, resolve
 from p2pgan.plan.scoring_time import fewer_scorings
 from p2pgan.plan.situation import Situation, Way
 from p2pgan.plan.start import keep_private, stored_config, versions
+from p2pgan.plan.validation import failure_warning
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.notes import Say, only_warnings
@@ -85,6 +84,12 @@ class Request:
     """The time limit of a run in lockstep, whose settings get the iterations that should fit."""
     daemon: Daemon | None = None
     """`None` if the command starts all nodes."""
+    is_processor_time: bool = False
+    """Whether `minutes` count the time of all cores, as in a comparison."""
+    will_start: bool = True
+    """Whether the plan is to be run, so that its scorer is needed."""
+    title: str = "this run"
+    """What warnings call it."""
 
     @classmethod
     def of(cls, sources: Sources, clock: Clock, *beneath: Layer) -> "Request":
@@ -148,7 +153,7 @@ def plan_run(
     compatibility.check(with_model(config), clock)
     if line := request.sources.unread(config, clock):
         say(line)
-    if start_s is not None and is_instant(config):
+    if (start_s is not None or request.is_processor_time) and is_instant(config):
         minutes = None
     if minutes:
         check_open_length(config)
@@ -157,11 +162,16 @@ def plan_run(
         plan = prepared(config, clock, tell, daemon)
     if not isinstance(plan, LoadedPlan):
         return Start(plan, clock, None, chosen.reasons)
-    if (request.is_new or not daemon) and (line := failure_warning(plan, request.config, clock)):
+    is_warned = request.is_new or not daemon
+    if is_warned and (line := failure_warning(plan, request.config, clock, request.title)):
         say(line)
     if not daemon:
         tell_counts(plan, tell)
     plan, forecast, fitted = _in_time(plan, config, replace(request, minutes=minutes), tell)
+    if request.will_start:
+        plan.load_scorer()
+    if request.is_processor_time:  # a comparison tells the time of all its runs at once
+        return Start(plan, clock, minutes, chosen.reasons, fitted)
     if forecast and minutes:
         for line in forecast.lines_in(minutes, start_s=start_s):
             tell(line)
@@ -170,10 +180,11 @@ def plan_run(
     return Start(plan, clock, minutes, chosen.reasons, fitted, start_s)
 
 
-def choose_settings(request: Request, say: Say) -> Resolved:
+def choose_settings(request: Request, say: Say, *, fetches: bool = True) -> Resolved:
     """Returns a run's settings with its defaults, and gets the pretrained weights that they need.
 
-    `say` is told if the run does without its classes or the best scorer.
+    `say` is told if the run does without its classes or the best scorer. Unless it `fetches` the
+    weights, it takes them for granted.
     """
     config, daemon = request.config, request.daemon
     way: Way = "daemon" if daemon else "all nodes"
@@ -190,11 +201,11 @@ def choose_settings(request: Request, say: Say) -> Resolved:
     if request.is_new:
         if not daemon and (overlay := listed_in(config.overlay)) and is_group(overlay):
             say(f"warning: only `p2pgan node start` reads the settings in {config.overlay}")
-        if model_kind(config.model).is_pretrained:
+        if fetches and model_kind(config.model).is_pretrained:
             fetch_model_weights(config.model or "")
         with reading_progress(say):
-            chosen = resolve(run, resnet.fetched)
-        for line in (*chosen.warnings, *chosen.notes):
+            chosen = resolve(run, resnet.fetched if fetches else None)
+        for line in (*chosen.warnings(request.title), *chosen.notes):
             say(line)
     if request.clock == "virtual":
         chosen.override(
@@ -252,12 +263,15 @@ def _in_time(
     if not (minutes := config.minutes if is_up else request.minutes):
         return plan, None, ()
     forecast = Forecast.of(plan)
-    if batch := smaller_batch(forecast, 60 * minutes, given):
+    limit_s = 60 * minutes / (forecast.cores if request.is_processor_time else 1)
+    if batch := smaller_batch(forecast, limit_s, given):
         smaller = prepared(with_settings(config, batch), request.clock)
         assert isinstance(smaller, LoadedPlan)
         plan, forecast = smaller, Forecast.of(smaller)
     if is_up:
         values = fewer_scorings(plan, plan.limit_s, given, is_one_node=False)
+    elif request.is_processor_time:
+        values = length_in_processor_time(forecast, minutes, given)
     else:
         values = length_in_time(forecast, minutes, given, say)
     plan = _with(plan, values)
@@ -322,12 +336,12 @@ class Resumed(NamedTuple):
         except DataError as error:
             if ({*error.settings.values(), error.at} & {*keys()}) <= {*LENGTH, *ROUNDING, *FREE}:
                 raise
-            hint = f"start a new run with `--from {shell_word(self.directory.path)}`"
-            raise DataError(
-                message=f"cannot resume with the run's settings: {error.changed(hint='')}",
-                at="",
-                hint=f"{hint}, and for that one {error.hint}" if error.hint else hint,
-            ) from None
+            hint = "a resumed run keeps its settings, so start a new run with "
+            hint += f"`--from {shell_word(self.directory.path)}`"
+            hint += f", and for that one {error.hint}" if error.hint else ""
+            raise error.changed(hint=hint) from None
+        if isinstance(plan, LoadedPlan):
+            plan.load_scorer()
         if minutes and start_s is not None and isinstance(plan, LoadedPlan):
             for line in Forecast.of(plan).lines_in(minutes, self.config.iterations, start_s):
                 briefing(line)

@@ -171,7 +171,7 @@ class _Output(NamedTuple):
 
 
 def _resume(run: "Resumed", place: "Place | None", output: _Output) -> None:
-    from p2pgan.api.briefing import no_common_clock
+    from p2pgan.api.time_limit import no_common_clock
 
     if run.minutes and place is not None:
         raise no_common_clock()

@@ -38,10 +38,13 @@ def prepared(planned: PlannedRun, data_dir: Path) -> LoadedPlan:
         P2PGanError: if it cannot be run.
     """
     if planned.cell.clock == "lockstep":
-        return lockstep.prepared(planned.config, data_dir)
-    plan = virtual.prepared(planned.config, data_dir)
-    virtual.physics_of(plan, plan.system.with_hubs(plan.overlay))  # reads speeds and sessions
-    assert isinstance(plan, LoadedPlan), "a comparison trains networks"
+        plan = lockstep.prepared(planned.config, data_dir)
+    else:
+        found = virtual.prepared(planned.config, data_dir)
+        assert isinstance(found, LoadedPlan), "a comparison trains networks"
+        plan = found
+        virtual.physics_of(plan, plan.system.with_hubs(plan.overlay))  # reads speeds and sessions
+    plan.load_scorer()
     return plan
 
 

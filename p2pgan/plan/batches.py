@@ -229,13 +229,17 @@ class ShardBatches:
 RealBatches = ShardBatches | PrivateBatches
 
 
-def over_budget(cost: float, config: RunConfig) -> ConfigError:
-    """Returns the error for a run that would spend ε = `cost`, more than `privacy.budget`."""
+def over_budget(cost: float, config: RunConfig, repeated: int = 0) -> ConfigError:
+    """Returns the error for a run that would spend ε = `cost`, more than `privacy.budget`.
+
+    The cost includes the `repeated` iterations, which earlier starts have lost.
+    """
     needed, budget = f"{cost + 0.005:.2f}", config.privacy.budget
     granted = "none is set" if budget is None else f"it is {budget:g}"
+    again = f"; that includes {repeated:,} which must be repeated" if repeated else ""
     return ConfigError(
         message=f"{config.iterations:,} iterations need a privacy budget of ε = {needed}, "
-        f"but {granted}",
+        f"but {granted}{again}",
         at="privacy.budget",
         hint=f"allow it with `--set privacy.budget={needed}`, or run fewer iterations",
     )

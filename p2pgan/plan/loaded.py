@@ -459,6 +459,11 @@ class LoadedPlan(Plan):
             device=self.device,
         )
 
+    def load_scorer(self) -> None:
+        """Loads any scorer now, so that a lack of its weights stops the run before it begins."""
+        if self.scoring.can_score and self.model.objective is None:
+            _ = self.scoring.scorer
+
     @property
     def scorer_name(self) -> str:
         return self.config.scorer if self.model.objective else self.scoring.scorer.name

@@ -170,7 +170,7 @@ def _prepared(
 
         plan = with_room(plan, training)
     if plan.scoring.can_score and pair.objective is None:
-        check_scorer(plan.scoring.scorer, images.dataset)
+        check_scorer(plan.config.scorer, images.dataset)
     _tell_of_sharing(plan, say, is_alone=config.dataset == OWN)
     return plan
 

@@ -82,15 +82,14 @@ class Resolved:
     def config(self) -> RunConfig:
         return self.run.config
 
-    @property
-    def warnings(self) -> list[str]:
-        """A line each if the run does without its classes or the best scorer, with the cause."""
+    def warnings(self, title: str) -> list[str]:
+        """Returns a line each if the run called `title` does without classes or the best scorer."""
         lines = []
         if self.lost_classes:
-            lost = "this run trains without classes (`site.min_patients`)"
+            lost = f"{title} trains without classes (`site.min_patients`)"
             lines.append(f"warning: {lost}: {self.lost_classes}")
         if self.lost_scorer:
-            lost = f"this run falls back to `score.scorer={RANDOM}`, which is a coarser measure"
+            lost = f"{title} falls back to `score.scorer={RANDOM}`, which is a coarser measure"
             lines.append(f"warning: {lost}: {self.lost_scorer}")
         return lines
 

@@ -264,9 +264,7 @@ def check_budget(
         return
     cost = plan.epsilon(total + repeated, node if node in plan.shards else None)
     if cost is not None and cost > (budget or 0):
-        error = over_budget(cost, plan.config)
-        again = f"; that includes {repeated:,} which must be repeated" if repeated else ""
-        raise error.changed(message=f"{error.message}{again}")
+        raise over_budget(cost, plan.config, repeated)
 
 
 def extend_daemons(plan: Plan, directory: RunDirectory, node: str | None = None) -> None:

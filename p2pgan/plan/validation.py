@@ -6,28 +6,33 @@ settings alone are in `p2pgan.plan.compatibility`.
 
 import math
 from collections.abc import Sequence
-from typing import NoReturn
+from typing import Final, NoReturn
 
+import msgspec
 import numpy as np
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.robust import rule_text
 from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import Dataset
+from p2pgan.config.scorers import SCORERS
+from p2pgan.data.datasets import OWN, SITES, Dataset
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.losses import loss
 from p2pgan.gan.model import Model
-from p2pgan.gan.models import MODELS, USUAL_MODEL, model
+from p2pgan.gan.models import MODELS, USUAL_MODEL, is_single, model
 from p2pgan.gan.privacy import check_library
-from p2pgan.gan.scoring.scorer import Scorer
+from p2pgan.gan.scoring.scorer import ARCHITECTURES
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.coordinator import batch_count
 from p2pgan.mixing.robust import aggregator, check_rows, rows_min
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.compatibility import check
+from p2pgan.plan.compatibility import check, conflicts
+from p2pgan.plan.components import Clock
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_step import check_examples
 from p2pgan.plan.plan import Plan, for_classes
 from p2pgan.plan.systems import system_of
+from p2pgan.record.verdict import class_skew, minds_skew
 from p2pgan.types import NETS, Net
 
 JUDGED_IMAGES_MIN = 2
@@ -130,12 +135,14 @@ def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int
         )
 
 
-def check_scorer(scorer: Scorer, dataset: Dataset) -> None:
-    """Raises a `ConfigError` if the scorer's network takes another image shape than the data's."""
-    if scorer.image_shape not in (None, dataset.image_shape):
+def check_scorer(name: str, dataset: Dataset) -> None:
+    """Raises a `ConfigError` for an unknown scorer, or one for other images. It loads nothing."""
+    if name not in SCORERS:
+        raise unknown_name(ConfigError, "a known scorer", name, SCORERS, "score.scorer")
+    if name in ARCHITECTURES and (shape := ARCHITECTURES[name].image_shape) != dataset.image_shape:
         raise ConfigError(
-            message=f"the network that computes FID, `{scorer.name}`, takes images of shape "
-            f"{scorer.image_shape}, but the data has shape {dataset.image_shape}",
+            message=f"the network that computes FID, `{name}`, takes images of shape {shape}, "
+            f"but the data has shape {dataset.image_shape}",
             at="score.scorer",
             hint="leave `score.scorer` unset to use one that fits the data",
         )
@@ -386,3 +393,54 @@ def check_privacy(config: RunConfig, pair: Model) -> None:
             got=f"`{config.train.loss}`",
             at="train.loss, with `privacy`",
         )
+
+
+SKEW_MAX: Final = 0.3
+"""The `class_skew` above which averaging fails (`docs/methods/algorithms.md`)."""
+
+
+_AVERAGING: Final = ("average", "sum-weights", "push-sum", "pairwise", "federated")
+"""The families of algorithms in which a discriminator learns from one node's images at a time."""
+
+
+_REMEDIES: Final = ("gossip-swap", "gossip-samples")
+
+
+def is_at_risk(config: RunConfig) -> bool:
+    """Returns whether a run with these settings would fail if its nodes held different classes.
+
+    It reads no images. `config` must name its model.
+    """
+    chosen, source = ALGORITHMS.get(config.algorithm), config.dataset.partition(":")[0]
+    is_plain = minds_skew(config.model) and not is_single(config.model)
+    is_averaged = chosen is not None and chosen.family in _AVERAGING
+    is_mended = config.train.tracking or config.replay.share
+    may_differ = source == SITES or (source != OWN and config.partition != "iid")
+    return is_plain and is_averaged and may_differ and not is_mended
+
+
+def failure_warning(plan: LoadedPlan, asked: RunConfig, clock: Clock, title: str) -> str:
+    """Returns a warning if the run averages plain GANs over very unlike nodes; else nothing.
+
+    `asked` has the settings before the defaults, since a remedy gets its own. `title` is what the
+    warning calls the run.
+    """
+    config, data = plan.config, plan.dataset
+    if not (is_at_risk(config) and plan.shards):
+        return ""
+    counts = [np.bincount(data.labels[own], minlength=data.classes) for own in plan.shards.values()]
+    if class_skew(np.array(counts)) <= SKEW_MAX:
+        return ""
+    asked = msgspec.structs.replace(asked, model=config.model)
+    names = [
+        f"`{name}`"
+        for name in _REMEDIES
+        if not conflicts(msgspec.structs.replace(asked, algorithm=name), clock, ALGORITHMS[name])
+    ]
+    remedy = (
+        f"use the algorithm {' or '.join(names)}" if names else "see `docs/methods/algorithms.md`"
+    )
+    return (
+        f"warning: {title} will probably fail: its nodes hold very different classes, and "
+        f"`{config.algorithm}` cannot average `{config.model}` over such nodes; {remedy}"
+    )

@@ -45,8 +45,8 @@ def begun(tmp_path, monkeypatch):
         configs.append(experiment.config)
         raise BegunError
 
-    def plan(run, minutes):
-        configs.append(timed(run, minutes).config)
+    def plan(*arguments):
+        configs.append(timed(*arguments).config)
         raise BegunError
 
     def settings(words):
@@ -55,7 +55,7 @@ def begun(tmp_path, monkeypatch):
         assert configs, result.exception
         return configs[0]
 
-    for module in ("training", "briefing"):
+    for module in ("simulation", "briefing"):
         monkeypatch.setattr(f"p2pgan.api.{module}.time", SimpleNamespace(monotonic=lambda: 0.0))
     monkeypatch.setattr(Forecast, "of", forecast)
     monkeypatch.setattr(Simulation, "__init__", begin)

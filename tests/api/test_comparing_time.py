@@ -6,7 +6,8 @@ import pytest
 
 from p2pgan.api import comparing
 from p2pgan.api.briefing import Forecast
-from p2pgan.api.comparing import checked_minutes, length_line, shortness_lines, timed
+from p2pgan.api.comparing import checked_minutes, length_line, shortness_lines
+from p2pgan.api.time_limit import length_in_processor_time
 from p2pgan.comparison.directory import Cell, Manifest
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.config.run import RunConfig
@@ -30,6 +31,7 @@ def half_a_second(monkeypatch):
     experiment.model = model("mlp-digits")
     forecast = Forecast(experiment, 0.25)
     monkeypatch.setattr(comparing, "_forecast", lambda run: forecast)
+    return forecast
 
 
 def test_a_stored_comparison_keeps_its_minutes():
@@ -48,11 +50,13 @@ def test_minutes_and_iterations_exclude_each_other():
         checked_minutes(2, Manifest(), ["iterations"])
 
 
-@pytest.mark.usefixtures("half_a_second")
-def test_a_timed_run_gets_the_iterations_that_fit_its_processor_time():
-    run = timed(planned(**{"score.times": 4}), 2)
-    assert (run.cell.minutes, run.config.iterations, run.config.score.every) == (2, 240, 6)
-    assert timed(planned(**{"score.every": 5}), 2).config.score.every == 5
+def test_a_timed_run_gets_the_iterations_that_fit_its_processor_time(half_a_second):
+    def fitted(settings):
+        half_a_second.plan.config = planned(**settings).config
+        return length_in_processor_time(half_a_second, 2, settings)
+
+    assert fitted({"score.times": 4}) == {"iterations": 240, "score.every": 6}
+    assert fitted({"score.every": 5}) == {"iterations": 240}
 
 
 @pytest.mark.usefixtures("half_a_second")

@@ -8,6 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pgan.api.new_settings import settings_of_new_run
+from p2pgan.api.planning import Request, plan_run
 from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from, flat, read_settings
@@ -86,3 +87,24 @@ def test_a_run_that_must_know_its_iterations_takes_no_minutes(key):
     said = []
     settings_of_new_run(Sources({"minutes": 5}, None, [f"{key}=2"]), "simulate", (), said.append)
     assert "fixed number of iterations" in said[-1]
+
+
+def test_only_a_run_that_starts_loads_its_scorer(monkeypatch):
+    monkeypatch.setattr("p2pgan.plan.scoring.load_scorer", Mock(side_effect=BegunError))
+    sources = Sources({}, None, ["score.scorer=inception"])
+    assert settings_of_new_run(sources, "simulate", (), print)[0]["score.scorer"] == "inception"
+    with pytest.raises(BegunError):
+        plan_run(Request.of(sources, "lockstep"), print)
+
+
+def test_config_fits_a_time_limit_as_a_comparison_does(tmp_path, monkeypatch, no_forecasts):
+    monkeypatch.setattr(
+        "p2pgan.sim.lockstep.simulation.Simulation.__init__", Mock(side_effect=BegunError)
+    )
+    monkeypatch.setattr("p2pgan.api.briefing.Forecast.cores", 4)
+    shown, _ = settings_of_new_run(Sources({"minutes": 2}), "compare", (), print)
+    words = f"compare --algorithms gossip --minutes 2 --out {tmp_path}"
+    assert isinstance(CliRunner().invoke(app, words.split()).exception, BegunError)
+    stored = flat(read_settings(next(tmp_path.rglob("run.toml"))))
+    assert stored["iterations"] == shown["iterations"] == 300
+    assert stored["score.every"] == shown["score.every"]
