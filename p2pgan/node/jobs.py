@@ -20,7 +20,7 @@ Federated = do.Pack | do.Average
 Masked = do.Mask | do.Relay | do.Unmask
 Split = do.Generate | do.Learn | do.MakeDiscriminator | do.TakeDiscriminator | do.Criticise
 
-Job = do.Train | do.Mix | Judging | Federated | Masked | Split
+Job = do.Train | do.Draw | do.Mix | Judging | Federated | Masked | Split
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -121,6 +121,10 @@ class NodeWork:
     def images(self) -> bytes:
         """Returns the generated images to send after this round, if any."""
         return b""
+
+    def draw(self, order: do.Draw) -> tuple[tuple[str, ...], ...]:
+        """Returns the receivers that a user's draw chooses for each group of networks."""
+        self._cannot(order)
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
         """Mixes received weights into the node's networks.
@@ -282,6 +286,8 @@ def perform(work: NodeWork, job: Job) -> JobDone:
     match job:
         case do.Train():
             raise AssertionError("training is sliced by the shell")
+        case do.Draw():
+            return JobDone(event=ev.Drawn(receivers=work.draw(job)))
         case do.Mix():
             weights = work.mix(job)
             return JobDone(

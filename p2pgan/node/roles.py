@@ -7,7 +7,6 @@ machine, which imports neither. Daemons and virtual-time simulations both call `
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Final, Literal
 
 import numpy as np
@@ -201,7 +200,7 @@ def _exchanging(
         draw=draw,
         draw_apart=draw if plan.sends_apart else None,
         pairing=(lambda now: plan.pairings.of(now).partner) if plan.is_paired else None,
-        own=_own(plan, place),
+        own=_own(plan),
         swap=_swap(plan, rng) if algorithm.swapped else None,
         weighting=algorithm.weighting(exchange, plan.counted(place.node)),
     )
@@ -284,15 +283,14 @@ def _slow_transfer_s(plan: Plan) -> float:
     return _SLOW_TRANSFER_S if is_free and not needs_whole else math.inf
 
 
-def _own(plan: Plan, place: NodePlace) -> OwnSettings | None:
+def _own(plan: Plan) -> OwnSettings | None:
     """Returns the settings of a user-defined algorithm, or `None` for a built-in one."""
     chosen = plan.algorithm
     if chosen.own is None:
         return None
-    draw = partial(plan.own_exchange.targets, place.node, place.own_state)
     return OwnSettings(
         overlay=plan.own_exchange.first,
-        draw=draw if chosen.has_own_draw else None,
+        draws=chosen.has_own_draw,
         mixes=chosen.has_own_mixer,
     )
 

@@ -3,7 +3,7 @@
 import itertools
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from os import urandom
 from pathlib import Path
 from typing import Final
@@ -20,7 +20,6 @@ from p2pgan.gan import privacy
 from p2pgan.gan.checkpoint import Checkpoint, Memory, about_of, encode, load
 from p2pgan.gan.model import Model
 from p2pgan.gan.sampler import stretched
-from p2pgan.mixing.own_calls import OwnState
 from p2pgan.node.wire import NodeKeys
 from p2pgan.plan.guarantee import LEDGER, read_ledger, stored
 from p2pgan.plan.loaded import LoadedPlan
@@ -367,8 +366,6 @@ class NodePlace:
     """The node's keys; with `None`, nodes trust the ids that callers claim."""
     write: Callable[[Path, bytes], None] = write_checkpoint
     """Writes a file atomically, or raises `CheckpointError`."""
-    own_state: OwnState = field(default_factory=OwnState)
-    """What a user's draw and mixer share. The machine calls the draw while no job changes it."""
 
     def save(self, checkpoint: Checkpoint, model: Model) -> Path:
         """Writes a checkpoint and returns its path.

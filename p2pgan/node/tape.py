@@ -272,9 +272,6 @@ def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
     if isinstance(wrapped, PeerSettings) and wrapped.encoded_max:
         encode = wrapped.encode
         wrapped = replace(wrapped, encode=lambda *to: _sized(ask, "encode", lambda: encode(*to)))
-    if isinstance(wrapped, PeerSettings) and wrapped.own and (draw := wrapped.own.draw):
-        own = replace(wrapped.own, draw=lambda *known: ask("draw", lambda: draw(*known)))
-        wrapped = replace(wrapped, own=own)
     if wrapped.common is not None:
         masks = _Masks(wrapped.common.masks, ask)
         wrapped = replace(wrapped, common=replace(wrapped.common, masks=masks))

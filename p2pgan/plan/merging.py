@@ -28,7 +28,7 @@ from p2pgan.plan import compatibility
 from p2pgan.plan.compatibility import of_schedule
 from p2pgan.plan.components import Choices
 from p2pgan.plan.plan import Plan
-from p2pgan.protocol.instructions import Mix
+from p2pgan.protocol.instructions import Draw, Mix, Scene
 from p2pgan.protocol.settings import PushGuard
 from p2pgan.types import Net
 from p2pgan.user_code import is_own
@@ -228,14 +228,27 @@ class Round:
             tracking.arrive(iterations)
 
 
-class OwnMixer:
-    """Calls the user's `mix` for one node, whose draw shares the `state`."""
+class OwnHooks:
+    """Calls the user's `draw` and `mix` for one node. They share the `state`."""
 
-    def __init__(self, plan: Plan, node: str, state: OwnState) -> None:
-        self._plan, self._node, self._state = plan, node, state
+    def __init__(self, plan: Plan, node: str) -> None:
+        self._plan, self._node, self.state = plan, node, OwnState()
         self._overlay: Adjacency | None = None
 
-    def __call__(
+    def draw(self, order: Draw) -> tuple[tuple[str, ...], ...]:
+        """Returns the receivers of each group of networks."""
+        exchange, scene = self._plan.own_exchange, order.scene
+        now = self._overlay_at(scene)
+        return tuple(
+            tuple(exchange.targets(self._node, self.state, scene.round, nets, scene.ready, now))
+            for nets in order.groups
+        )
+
+    def _overlay_at(self, scene: Scene) -> Adjacency:
+        self._overlay = scene.overlay or self._overlay or self._plan.own_exchange.first
+        return self._overlay
+
+    def mix(
         self,
         order: Mix,
         net: Net,
@@ -246,16 +259,16 @@ class OwnMixer:
         """Merges `incoming`, keyed by message id, into `own_E`. Returns each message's share."""
         exchange, scene = self._plan.own_exchange, order.scene
         assert scene is not None
-        self._overlay = scene.overlay or self._overlay or exchange.first
+        now = self._overlay_at(scene)
         sent = {arrival.exchange: arrival for arrival in order.arrivals}
         came = [Came(sent[key].peer, sent[key].round, one) for key, one in incoming.items()]
-        at = exchange.at(self._node, scene.round, (net,), scene.ready, self._overlay, self._state)
+        at = exchange.at(self._node, scene.round, (net,), scene.ready, now, self.state)
         return exchange.mix(at, own_E, came, order.own, merit)
 
     def memory(self) -> dict[str, Tensor]:
         """Returns copies of all entries of the memory, keyed by their names in a checkpoint."""
         tensors = {}
-        for net, memory in self._state.memories.items():
+        for net, memory in self.state.memories.items():
             for name, kept in memory.items():
                 if isinstance(kept, Tensor):
                     copy = kept.detach().clone(memory_format=torch.contiguous_format)
@@ -267,7 +280,7 @@ class OwnMixer:
 
     def recall(self, net: Net, saved: Mapping[str, Tensor], device: torch.device) -> None:
         """Restores the memory for `net` from a checkpoint's tensors."""
-        memory = self._state.memories[net]
+        memory = self.state.memories[net]
         memory.clear()
         for key, kept in saved.items():
             if key.startswith(prefix := f"{net}.memory."):

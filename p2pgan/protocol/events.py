@@ -140,6 +140,13 @@ class TrainingDone(WorkDone, frozen=True, kw_only=True):
     """Whether the weights have changed enough to be worth sending again."""
 
 
+class Drawn(WorkDone, frozen=True, kw_only=True):
+    """A user's draw has chosen this round's receivers, as `Draw` asked."""
+
+    receivers: tuple[tuple[str, ...], ...]
+    """The peers for each group of networks."""
+
+
 class MixingDone(WorkDone, frozen=True, kw_only=True):
     """Received weights have been merged into this node's networks, as a `Mix` instruction asked."""
 

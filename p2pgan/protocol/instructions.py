@@ -89,13 +89,20 @@ class StopTraining(Instruction, frozen=True, kw_only=True):
 
 
 class Scene(Value, frozen=True, kw_only=True):
-    """What a user's mixer is told beside the networks."""
+    """What a user's draw or mixer is told beside the networks."""
 
     round: int
     ready: tuple[str, ...]
     """Neighbors that can be reached."""
     overlay: Mapping[str, tuple[str, ...]] | None
     """The neighbors of every node; `None`: unchanged."""
+
+
+class Draw(Instruction, frozen=True, kw_only=True):
+    """Call a user's draw for each of these groups of networks, then report `Drawn`."""
+
+    groups: tuple[Nets, ...]
+    scene: Scene
 
 
 class Mix(Instruction, frozen=True, kw_only=True):

@@ -412,10 +412,8 @@ class OwnSettings:
 
     overlay: Adjacency
     """The overlay at the start of the run."""
-    draw: Callable[[int, Nets, Sequence[str], Adjacency], Sequence[str]] | None
-    """Returns the receivers, given the round, networks, ready peers and overlay. If `None`,
-    `PeerSettings.draw` chooses them.
-    """
+    draws: bool
+    """Whether it chooses the receivers, instead of `PeerSettings.draw`."""
     mixes: bool
     """Whether the algorithm has its own mixing function."""
 
@@ -530,7 +528,7 @@ class PeerSettings(NodeSettings):
     def gift_nets(self) -> Nets:
         """The networks whose weights a joining node gets. Networks that nodes keep private are left
         out."""
-        may_keep_local = len(self.groups) == 1 or bool(self.own and self.own.draw)
+        may_keep_local = len(self.groups) == 1 or bool(self.own and self.own.draws)
         return self.groups[0] if self.exchange == "push" and may_keep_local else NETS
 
     def groups_for(self, purpose: Purpose) -> tuple[Nets, ...]:

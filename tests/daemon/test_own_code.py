@@ -1,5 +1,7 @@
 """Real nodes with a user's networks: refused, joined and resumed."""
 
+import multiprocessing
+import threading
 from pathlib import Path
 
 import networkx as nx
@@ -94,3 +96,26 @@ def test_a_run_directory_holds_one_pair_of_networks(graph):
     p2pgan.Node(0, model=pair, **common).start().stop()
     with pytest.raises(p2pgan.CheckpointError, match="differs"):
         p2pgan.Node(1, model=other, **common).start()
+
+
+IN_DRAW, RELEASED = multiprocessing.Event(), multiprocessing.Event()
+
+
+def waiting_draw(at):
+    if threading.current_thread() is not threading.main_thread():  # there it is only tried
+        IN_DRAW.set()
+        RELEASED.wait(60)
+    return at.neighbors
+
+
+def test_a_node_answers_while_its_own_draw_blocks(graph, until):
+    common = QUICK | {"overlay": graph, "iterations": 10**7, "out": "run"}
+    common["algorithm"] = p2pgan.Algorithm(waiting_draw)
+    with p2pgan.Node(0, **common) as a, p2pgan.Node(1, **common) as b:
+        try:
+            until(IN_DRAW.is_set)
+            until(lambda: a.status()["phase"] == b.status()["phase"] == "mixing")
+            assert a.status()["sent"] == 0
+        finally:
+            RELEASED.set()
+        until(lambda: a.status()["sent"] and b.status()["sent"])

@@ -35,7 +35,7 @@ from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import (
     Details,
     MergeNotes,
-    OwnMixer,
+    OwnHooks,
     Round,
     RowKeeper,
     guards_of,
@@ -107,7 +107,7 @@ class CohortWork(ScoredWork):
         self._guards = guards_of(plan, self._exchanged)
         self._push_guard = push_guard(plan)
         self._out_of_line: list[str] = []
-        self._own_mixer = OwnMixer(plan, place.node, place.own_state)
+        self._own_hooks = OwnHooks(plan, place.node)
         self._details: dict[str, Details] = {}
         config = plan.config
         self._movement = movement(plan.algorithm, config.exchange, self._networks)
@@ -187,7 +187,7 @@ class CohortWork(ScoredWork):
 
     def _note_losses(self, latest: Mapping[Net, float], iterations: int) -> None:
         """Adds the losses of some iterations to the round's means, which a user's hooks see."""
-        means, share = self._place.own_state.losses, iterations / (self._played or self._every)
+        means, share = self._own_hooks.state.losses, iterations / (self._played or self._every)
         for net, loss in latest.items():
             is_first = share >= 1 or math.isnan(means[net])
             means[net] = loss if is_first else means[net] + share * (loss - means[net])
@@ -222,6 +222,9 @@ class CohortWork(ScoredWork):
         is_over = not done % plan.exchange_every or done >= plan.config.iterations
         is_due = is_over and done >= max(1, first_due)
         return self._cohort.pack(self._index, -(-done // plan.exchange_every)) if is_due else b""
+
+    def draw(self, order: do.Draw) -> tuple[tuple[str, ...], ...]:
+        return self._own_hooks.draw(order)
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
         """Applies received messages: mixes in weights, swaps discriminators, or stores images.
@@ -280,7 +283,7 @@ class CohortWork(ScoredWork):
         """Merges by the user's mixer, the exact mean or the run's rule. Returns the shares."""
         own_E = self._own(net)
         if order.scene is not None:
-            return self._own_mixer(order, net, own_E, parts, partial(self._merit, net))
+            return self._own_hooks.mix(order, net, own_E, parts, partial(self._merit, net))
         is_exact = self._plan.is_paired and order.arrivals[0].purpose == "average"
         return (merge if is_exact else self._mixers[net])(own_E, [*parts.values()], order.own)
 
@@ -496,7 +499,7 @@ class CohortWork(ScoredWork):
 
         The keys are the names under which a checkpoint stores them.
         """
-        tensors = self._own_mixer.memory()
+        tensors = self._own_hooks.memory()
         for net, mixes in self._mixers.items():
             if (mixed := mixes.memory()) is not None:
                 tensors[f"{net}.mixed"] = mixed
@@ -534,7 +537,7 @@ class CohortWork(ScoredWork):
                 self._mixers[net].begin(self._own(net))
             else:
                 self._mixers[net].recall(mixed)
-            self._own_mixer.recall(net, saved.kept, self._own(net).device)
+            self._own_hooks.recall(net, saved.kept, self._own(net).device)
         for nets, guard in self._guards.items():
             guard.merged()
             if (known := saved.kept.get(f"{nets[0]}.guard")) is not None:

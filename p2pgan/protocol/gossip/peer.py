@@ -271,6 +271,8 @@ class PeerMachine(Machine):
         match self.phase, event:
             case Phase.TRAINING, ev.TrainingDone():
                 self._training_done(event)
+            case Phase.MIXING, ev.Drawn() if self._mixing is None:
+                self._drawn(event)
             case ((Phase.MIXING | Phase.CONCLUDING), ev.MixingDone()):
                 self._mixing_done(event)
             case Phase.CONCLUDING, ev.JudgingDone() if self._ending.is_judging:
@@ -343,11 +345,24 @@ class PeerMachine(Machine):
         if self._settings.groups and not self._reason:
             self._lonely_rounds += not ready
             if self._trade.is_due(ready, is_news=self._trained.is_news):
+                own, view = self._settings.own, self._trade.own_view
+                if own and own.draws and view:  # a user's code may block, so it runs as a job
+                    self._enter(Cause.TRAINED)
+                    scene = view.scene(self._next_round(), ready)
+                    self._core.emit(do.Draw(groups=self._settings.groups, scene=scene))
+                    return
                 self._trade.send(ready, self._next_round())
         if self._trade.is_waiting:
             self._enter(Cause.SWAP_DUE)
         else:
             self._mix_arrivals(Cause.TRAINED)
+
+    def _drawn(self, event: ev.Drawn) -> None:
+        """Ends the exchange with the receivers that a user's draw has chosen."""
+        self._trade.own_receivers = dict(zip(self._settings.groups, event.receivers, strict=True))
+        if not self._reason:
+            self._trade.send(self._neighborhood.ready(), self._next_round())
+        self._mix_arrivals(Cause.TRAINED)
 
     def _mix_if_swapped(self) -> None:
         if self.phase is Phase.SWAPPING and not self._trade.is_waiting:
@@ -393,7 +408,8 @@ class PeerMachine(Machine):
         """Starts a merge during the training, through any guard and any mixer of the user's."""
         own, view, round_ = self._settings.own, self._trade.own_view, self._next_round()
         if mix and own and own.mixes and view:
-            scene = view.scene(mix, round_, self._neighborhood.ready())
+            senders = [arrival.peer for arrival in mix.arrivals]
+            scene = view.scene(round_, self._neighborhood.ready(), senders)
             mix = msgspec.structs.replace(mix, scene=scene)
         self._mix(self._watch.guarded(mix, round_) if mix and self._watch else mix)
 

@@ -38,10 +38,10 @@ class OwnView:
             self._overlay = updated(self._overlay, unknown)
         return self._overlay
 
-    def scene(self, mix: Mix, round: int, ready: tuple[str, ...]) -> Scene:
-        """Returns what the user's mixer must know for this merge."""
+    def scene(self, round: int, ready: tuple[str, ...], senders: Sequence[str] = ()) -> Scene:
+        """Returns what the user's draw must know, or the mixer that merges what `senders` sent."""
         before = self._told
-        self._told = self.overlay([*ready, *(arrival.peer for arrival in mix.arrivals)])
+        self._told = self.overlay([*ready, *senders])
         return Scene(round=round, ready=ready, overlay=None if self._told is before else self._told)
 
 
@@ -81,7 +81,7 @@ class Strategy(ABC):
     `go_on` in that order.
     """
 
-    __slots__ = ("core", "exchanges", "neighborhood", "own_view", "settings")
+    __slots__ = ("core", "exchanges", "neighborhood", "own_receivers", "own_view", "settings")
 
     def __init__(
         self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
@@ -89,6 +89,8 @@ class Strategy(ABC):
         self.core, self.settings = core, settings
         self.neighborhood, self.exchanges = neighborhood, exchanges
         self.own_view = OwnView(core, settings.own.overlay) if settings.own else None
+        self.own_receivers: Mapping[Nets, Sequence[str]] = {}
+        """The peers that a user's draw has chosen for each group of networks in this round."""
 
     def drawn(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
         """Randomly chooses which of the connected peers in `ready` (not empty) get this node's
@@ -271,7 +273,7 @@ class Push(Strategy):
             if slow_s is not None and self._is_sending(nets, for_s=slow_s):
                 self._slow_until = round + SLOW_ROUNDS
             encodes = slow_s is None or round < self._slow_until
-            peers = self._targets(ready, round, nets, taken=peers)
+            peers = self._targets(ready, nets, taken=peers)
             if lanes:
                 peers = lanes.with_room(peers)
             weight = rule.give(len(peers)) if rule is not None and peers else 0.0
@@ -287,13 +289,10 @@ class Push(Strategy):
             return lanes.is_sending(since_s=self.core.now - for_s)
         return self.exchanges.is_sending(nets, for_s)
 
-    def _targets(
-        self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str]
-    ) -> Sequence[str]:
+    def _targets(self, ready: Sequence[str], nets: Nets, taken: Sequence[str]) -> Sequence[str]:
         """Returns who gets `nets` in this round. `taken` already get the node's other network."""
-        own = self.settings.own
-        if own and own.draw and self.own_view:
-            return own.draw(round, nets, ready, self.own_view.overlay(ready))
+        if nets in self.own_receivers:  # a link may have closed during the draw
+            return [peer for peer in self.own_receivers[nets] if peer in ready]
         return self.drawn(ready, taken)
 
     def take(self, round: int) -> Mix | None:

@@ -6,8 +6,8 @@ import torch
 
 from p2pgan.mixing.averaging import Incoming
 from p2pgan.mixing.own import Algorithm
-from p2pgan.mixing.own_calls import OwnCode, OwnExchange, OwnState
-from p2pgan.plan.merging import OwnMixer
+from p2pgan.mixing.own_calls import OwnCode, OwnExchange
+from p2pgan.plan.merging import OwnHooks
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Mix, Scene
 
@@ -30,16 +30,18 @@ def test_a_mixer_gets_each_arrival_with_its_sender_round_and_share():
     order = Mix(arrivals=came, scene=Scene(round=7, ready=("a",), overlay=None))
     own_E = torch.zeros(1)
     incoming = {"xb": Incoming(own_E + 8, 5.0), "xa": Incoming(own_E + 9, 2.0)}
-    mixer = OwnMixer(SimpleNamespace(own_exchange=exchange), "me", OwnState())
-    mixer(order, "D", own_E, incoming, lambda vector: 0.5)
+    OwnHooks(SimpleNamespace(own_exchange=exchange), "me").mix(
+        order, "D", own_E, incoming, lambda vector: 0.5
+    )
     assert seen == [(7, ("a",), 0.5), ("a", 4, 2 / 8, 9), ("b", 5, 5 / 8, 8)]
 
 
 def test_a_checkpoint_keeps_the_tensors_and_numbers_of_each_network_apart():
     memories = {"G": {"x": torch.tensor(1), "share": 0.1}, "D": {"x": 2**40, "met": True}}
-    saved = OwnMixer(None, "me", OwnState(memories)).memory() | {"D.moments": torch.tensor(3)}
-    state = OwnState()
+    first, second = OwnHooks(None, "me"), OwnHooks(None, "me")
+    first.state.memories = memories
+    saved, state = first.memory() | {"D.moments": torch.tensor(3)}, second.state
     for net in memories:
-        OwnMixer(None, "me", state).recall(net, saved, torch.device("cpu"))
+        second.recall(net, saved, torch.device("cpu"))
     assert state.memories == memories
     assert [*map(type, state.memories["D"].values())] == [int, bool]

@@ -9,7 +9,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Push, updated
 from p2pgan.protocol.settings import OverlayView, OwnSettings
 from p2pgan.types import MOST_WEIGHT
-from tests.protocol.cores import Node, arrival_from
+from tests.protocol.cores import Node
 from tests.protocol.party import IMAGES
 
 PAIR = [("A", "B")]
@@ -216,17 +216,12 @@ def test_changes_are_sent_for_some_rounds_after_a_slow_transfer():
         node.answer(order)
 
 
-def test_an_own_algorithm_draws_on_the_current_overlay_and_its_mixer_is_told_of_changes():
-    def draw(round_, nets, ready, overlay):
-        return overlay["A"]
-
-    own = OwnSettings(overlay={"A": ("B",), "B": ("A",)}, draw=draw, mixes=True)
-    node = Node(own=own)
+def test_an_own_algorithm_is_told_of_changes_and_sends_only_to_peers_that_are_still_ready():
+    node = Node(own=OwnSettings(overlay={"A": ("B",), "B": ("A",)}, draws=True, mixes=True))
     push = Push(*node.parts)
+    push.own_receivers = {("G", "D"): ("B", "gone")}
     assert pushed(node, push, 1) == "B"
     node.core.view = OverlayView(neighbors={"A": {"C"}, "B": {"C"}, "C": {"A", "B"}}, edges=2)
-    assert pushed(node, push, 2) == "C"
     for overlay in ({"A": ("C",), "B": ("C",), "C": ("A", "B")}, None):
-        push.keep(arrival_from("C"))
-        scene = push.own_view.scene(push.take(2), 2, ("B", "C"))
+        scene = push.own_view.scene(2, ("B", "C"), ["C"])
         assert (scene.round, scene.ready, scene.overlay) == (2, ("B", "C"), overlay)
