@@ -19,7 +19,7 @@ from p2pgan.comparison.contests import COPIES, contests, winners
 from p2pgan.comparison.curves import Curve, Point, iterations, over_seeds, scorings, seconds
 from p2pgan.comparison.directory import RUNS, ComparisonDirectory, search
 from p2pgan.comparison.read import Group, is_pool, read, with_pools
-from p2pgan.config.scorers import networks_of
+from p2pgan.config.scorers import networks_of, scorer_of
 from p2pgan.dashboard.cards.glance import Glance, glance
 from p2pgan.dashboard.state.watched import Stamp, WatchedRun, edition_of, is_live, stamp_of
 from p2pgan.errors import P2PGanError, RecordError
@@ -147,6 +147,7 @@ class RunRow(msgspec.Struct, kw_only=True):
     iterations: int | None = None
     total: int = 0
     fid: float | None = None
+    scorer: str = ""
     is_single: bool = False
     """Whether `fid` is the loss of a single network."""
     verdict: str = ""
@@ -240,7 +241,8 @@ class _Entry:
         words = in_words(msgspec.structs.asdict(told))
         row.about = " · ".join(filter(None, map(words.get, ("algorithm", "dataset", "partition"))))
         row.nodes, row.total = told.nodes, told.iterations
-        row.is_single = "d" not in networks_of(str(told.score.get("scorer")))
+        row.scorer = scorer_of(settings)
+        row.is_single = "d" not in networks_of(row.scorer)
 
     def _take_summary(self, summary: _Summary) -> None:
         row, fid = self.row, (summary.scores or {}).get("fid")

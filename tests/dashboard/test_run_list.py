@@ -109,6 +109,7 @@ def test_a_row_has_the_settings_and_the_troubles_of_its_run(folder):
     [row] = Overview(Catalog([folder.path])).rows()
     assert (row.about, row.nodes, row.iterations, row.total) == ("gossip · digits · iid", 3, 25, 40)
     assert (row.note, row.is_single) == ("crashes: 2 · failed nodes: 1", False)
+    assert row.scorer == "digits"
 
 
 def test_a_malformed_summary_makes_its_row_unreadable(folder):

@@ -46,7 +46,8 @@ function show(answer = told) {
   const running = runs.filter(({ state }) => state === "running").length;
   picked = picked.filter((name) => runs.some((run) => run.name === name));
   nameScoresBy(...found);
-  fill(host.querySelector("tbody"), found.slice(0, most).map(cells));
+  const scorers = new Set(found.filter(isByScorer).map(({ scorer }) => scorer));
+  fill(host.querySelector("tbody"), found.slice(0, most).map((run) => cells(run, scorers.size > 1)));
   for (const box of host.querySelectorAll("tbody input")) box.checked = picked.includes(box.value);
   byId("list-name").textContent = many(runs.length, "run") + (running ? `, ${count(running)} running` : "");
   byId("both").disabled = picked.length < 2;
@@ -70,14 +71,17 @@ function inOrder({ [order.key]: a }, { [order.key]: b }) {
 const thumbnail = ({ name, picture }) =>
   picture ? element("img", { src: address([name, "thumbnail.png"], { picture }), alt: `Samples of ${name}`, loading: "lazy" }) : "";
 
-function cells(run) {
+const isByScorer = ({ fid, scorer, is_single }) => fid !== null && scorer && !is_single;
+
+/** Each scorer has its own scale, so a list that mixes them names them. */
+function cells(run, namesScorer) {
   const { name, iterations, total } = run;
   const box = element("input", { type: "checkbox", value: name, "aria-label": `Compare ${name}` });
   return [
     th(box, element("a", { href: linkTo({ run: name }) }, name), small(run.about)),
     td(standing(run), small(run.note)),
     td(element("span", { "data-tone": run.tone }, run.verdict), thumbnail(run)),
-    td(number(run.fid), small(kindOf(run, "FID"))),
+    td(number(run.fid), small(namesScorer && isByScorer(run) ? `by ${run.scorer}` : kindOf(run, "FID"))),
     td(number(iterations), iterations < total ? ` of ${count(total)}` : ""),
     td(number(run.nodes || null)),
     td(date.format(1000 * run.begun_s)),
