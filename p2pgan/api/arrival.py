@@ -38,7 +38,7 @@ from p2pgan.overlay.group_file import (
     is_group,
     listed_in,
 )
-from p2pgan.plan.inheritance import OF_PATIENTS, StartFile, earlier_config
+from p2pgan.plan.inheritance import OF_PATIENTS, StartFile, earlier_config, earlier_iterations
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import stored_config
 from p2pgan.protocol.links.charter import Giver
@@ -305,7 +305,7 @@ class AgreedStart:
         outcome = stored_outcome(run.directory, node)
         if outcome and _UNUSABLE & {problem.code for problem in outcome.problems}:
             return
-        file = StartFile.read(path)
+        file = StartFile.read(path).after(earlier_iterations(run.directory, config))
         # A worker's checkpoint holds its own update instead of the result.
         has_ended = bool(file.header.outcome or file.networks.withdrawn_slots)
         is_whole = is_result(outcome) and has_ended and not is_worker

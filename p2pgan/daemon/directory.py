@@ -37,6 +37,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.plan.inheritance import START_ITERATIONS, header_of_start
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import (
     commit,
@@ -341,9 +342,15 @@ def _make_shared(plan: LoadedPlan, directory: RunDirectory, run: str) -> None:
 
 def _write_run_toml(plan: LoadedPlan, directory: RunDirectory, run: str) -> None:
     """Creates `run.toml`. Of nodes that do so at once the first wins, since each relies on it."""
-    about = {"name": run, "format": FORMAT, "versions": versions(), "commit": commit() or ""}
+    about: dict[str, object] = {
+        "name": run,
+        "format": FORMAT,
+        "versions": versions(),
+        "commit": commit() or "",
+    }
     config = plan.config
-    if config.start_fingerprint and config.start_from:
+    if config.start_fingerprint and (start := header_of_start(config)):
+        about[START_ITERATIONS] = start.iterations  # the next edition deletes the file
         config = replace(config, start_from=str(directory.start))
     text = to_toml(config, **{RUN_TABLE: about})
     draft = directory.path / f"run.toml.{secrets.token_hex(4)}.part"

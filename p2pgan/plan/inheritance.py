@@ -206,6 +206,11 @@ class StartFile:
     def fingerprint(self) -> str:
         return fingerprint_of(self.networks.generator)
 
+    def after(self, earlier: int) -> "StartFile":
+        """Returns it with the iterations of `earlier` editions counted in, for sites that join."""
+        networks = replace(self.networks, iterations=self.networks.iterations + earlier)
+        return StartFile(self.header, networks)
+
     def content(self) -> bytes:
         return encode(self.networks, self.header)
 
@@ -222,11 +227,22 @@ class StartFile:
         return StartFile(header, replace(self.networks, vectors=vectors, local=b""))
 
 
+START_ITERATIONS: Final = "start_iterations"
+"""The entry of the table `[run]` that says for how long an agreed start had been trained."""
+
+
 def earlier_iterations(directory: RunDirectory, config: RunConfig) -> int:
     """Returns for how long the generator that a run has started from was trained, in all editions.
 
-    Of the editions before a site has joined, it knows at most the last one.
+    A site that has joined late lacks the runs of the first editions. It was told their sum with the
+    start, and has noted that in `run.toml`.
     """
+    told = directory.read_run_toml().get(RUN_TABLE, {}).get(START_ITERATIONS, 0)
+    return max(told, _iterations_at_site(directory, config))
+
+
+def _iterations_at_site(directory: RunDirectory, config: RunConfig) -> int:
+    """Adds up the iterations of the site's own runs that have led to a run's start."""
     home = directory.path.resolve()
     home = home.parent.parent if home.parent.name == EARLIER else home
     results: dict[str, tuple[int, RunDirectory]] = {}

@@ -40,7 +40,7 @@ from p2pgan.overlay import files
 from p2pgan.overlay.group_file import history_of
 from p2pgan.overlay.resolve import resolve
 from p2pgan.plan.fingerprint import fingerprint_of
-from p2pgan.plan.inheritance import StartFile
+from p2pgan.plan.inheritance import START_ITERATIONS, StartFile, earlier_iterations
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import frames
 from p2pgan.protocol.instructions import Send
@@ -143,6 +143,8 @@ class Life:
     """One group, from its first edition on."""
 
     def __init__(self, seed: int, root: Path) -> None:
+        self.iterations = {"": 0}
+        """For how long each generator has been trained in all editions, by its fingerprint."""
         self.rng, self.root, self.now = np.random.default_rng(seed), root, 0.0
         self.sites: list[Site] = []
         self.results: dict[int, str] = {}
@@ -255,7 +257,11 @@ class Life:
             run = node.site.run
             run.checkpoint(node.name).parent.mkdir(parents=True)
             shutil.copy(node.site.file, run.overlay_json)
-            run.run_toml.write_text(f'edition = "{node.edition.code}"')
+            iterations = node.start.file.networks.iterations if node.start.file else 0
+            run.run_toml.write_text(
+                f'edition = "{node.edition.code}"\nstart_fingerprint = "{node.start.fingerprint}"\n'
+                f"[run]\n{START_ITERATIONS} = {iterations}"
+            )
             run.node_events(node.name).write_text("{}\n")
             node.is_running = True
         return node.is_running
@@ -275,7 +281,11 @@ class Life:
             RunOutcome(state=state, status=status, iterations=1, **nobody)
         )
         saved = Checkpoint(vectors={"G": weights}, run="", node="", iterations=1, outcome=outcome)
+        start = together[0].start.fingerprint
+        self.iterations[made] = self.iterations[start] + saved.iterations
         for node in together:
+            config = RunConfig(start_fingerprint=start)
+            assert earlier_iterations(node.site.run, config) == self.iterations[start]
             node.site.run.checkpoint(node.name).write_bytes(encode(saved, MODEL))
             node.site.results |= {number: made} if is_result else {}
 
