@@ -178,7 +178,7 @@ def install(top: Path) -> None:
         run(*pip, *others, "sympy", "setuptools", "colorama")
         run(*pip, "--no-deps", "torch")
     # The Windows Python stays offline, and reads the weights that this fetches.
-    fetch = "from p2pgan.plan import resolver; resolver.fetch_model_weights('the trials')"
+    fetch = "from p2pgan.plan import resolver as r; r.fetch_model_weights(r.RunConfig())"
     run(sys.executable, "-c", fetch, cwd=ROOT)
 
 

@@ -24,6 +24,7 @@ from p2pgan.data.images.cache import private
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import made_whole, write_atomic
+from p2pgan.gan.joint.family import has_critic
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, stretched
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate, FoundCopies
 from p2pgan.gan.scoring.scorer import load_scorer
@@ -220,8 +221,12 @@ def _checked(
     parts = sum(len(site.sampler.generators) for site in subject.sites)
     each = evaluation.samples or max(_SAMPLES_MIN, min(_SAMPLES, _SAMPLES_MAX // parts))
     mixed = _of_all_classes(whole, max(2 * _SHOWN, each // 4))
-    is_joint, rows, closest = evaluation.run.model.kind.is_joint, [], []
-    as_critic = partial(critic_features, evaluation.run.config) if is_joint else None
+    config, rows, closest = evaluation.run.config, [], []
+    # A run that starts from a checkpoint may have inherited what the critic taught.
+    may_have_critic = evaluation.run.model.kind.is_joint and (
+        has_critic(config) or config.start_from
+    )
+    as_critic = partial(critic_features, config) if may_have_critic else None
     for site in subject.sites:
         count = each * len(site.sampler.generators)
         auditor = Auditor(site.sampler, site.data, scorer, count, mixed, len(subject.sites))

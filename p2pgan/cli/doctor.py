@@ -15,6 +15,7 @@ from p2pgan.errors import ConfigError
 
 if TYPE_CHECKING:
     from p2pgan.daemon.doctor import Finding, Place
+    from p2pgan.gan.scoring.resnet import HubFile
 
 AGAIN_S: Final = 1.0
 """The pause between two attempts to reach a neighbor that does not answer."""
@@ -50,7 +51,8 @@ def doctor(
     device: Annotated[
         str | None,
         typer.Option(
-            help="Also compare a few training steps on this device (cuda, mps) with the CPU."
+            help="Also get the pretrained weights, and compare a few training steps on this device "
+            "(cuda, mps) with the CPU."
         ),
     ] = None,
     json: JsonOption = False,
@@ -84,16 +86,12 @@ def doctor(
 
 def _device(device: str) -> Iterator["Finding"]:
     from p2pgan.daemon.doctor import Finding
+    from p2pgan.gan.scoring import dino, efficientnet, resnet
     from p2pgan.plan.device_check import trials
-    from p2pgan.plan.resolver import fetch_model_weights
 
-    check, has_pretrained = "the model for own images", True
-    try:
-        fetch_model_weights(check)
-    except ConfigError as error:
-        has_pretrained = False
-        yield Finding(check=check, verdict="warning", found=error.message, hint=error.hint or "")
-    for trial in trials(device, has_pretrained=has_pretrained):
+    for_model = [*_missing("the model for own images", resnet.WEIGHTS, dino.WEIGHTS)]
+    yield from (*for_model, *_missing("the scorer for own images", efficientnet.WEIGHTS))
+    for trial in trials(device, has_pretrained=not for_model):
         is_right = trial.agreement >= _AGREEMENT_MIN
         yield Finding(
             check=trial.name,
@@ -103,6 +101,18 @@ def _device(device: str) -> Iterator["Finding"]:
             f"{device}, and {trial.cpu_per_s:,.1f} on the CPU",
             hint="" if is_right else "train with `--device cpu`, and report this as a bug",
         )
+
+
+def _missing(check: str, *files: "HubFile") -> Iterator["Finding"]:
+    """Gets files of pretrained weights, and yields a warning for the first that cannot be had."""
+    from p2pgan.daemon.doctor import Finding
+    from p2pgan.gan.scoring import resnet
+
+    try:
+        for file in files:
+            resnet.fetched(file, check)
+    except ConfigError as error:
+        yield Finding(check=check, verdict="warning", found=error.message, hint=error.hint)
 
 
 def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | None":

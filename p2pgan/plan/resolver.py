@@ -19,6 +19,7 @@ from p2pgan.config.toml import value_of
 from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.data.images.mask_survey import agreed_labels
 from p2pgan.errors import ConfigError, P2PGanError
+from p2pgan.gan.joint.family import has_critic
 from p2pgan.gan.models import fitting_site_model, is_single, model
 from p2pgan.gan.scoring import dino, efficientnet, resnet
 from p2pgan.mixing.algorithms import algorithm
@@ -244,7 +245,7 @@ def _take_masks(resolved: Resolved, fetch: Fetch | None) -> None:
         name = model_kind(fitting_site_model(shapes, run.config.size)).in_family("joint").name
     config = with_masks(with_settings(resolved.config, {"model": name, "mask_labels": labels}))
     check_masks(config)
-    _fetch_weights({"model": config.model}, fetch)
+    _fetch_weights(config, {"model": config.model}, fetch)
     if config.model != run.config.model:  # a named model gets the labels too
         resolved.run = replace(resolved.run, config=config)
         resolved.values["model"] = config.model
@@ -332,7 +333,7 @@ def _apply(resolved: Resolved, row: Mapping[str, Any], why: str, fetch: Fetch | 
         if not (values and has_its_loss):
             return
         _check_conflicts(resolved.config, changed)
-        _fetch_weights(values, fetch)
+        _fetch_weights(resolved.config, values, fetch)
     except ConfigError as error:
         if model_kind(name := str(values.get("model"))).is_joint:
             raise _without_default_model(resolved.run, name, error) from None
@@ -356,16 +357,16 @@ def _without_default_model(run: Situation, name: str, cause: ConfigError) -> Con
     )
 
 
-def fetch_model_weights(name: str, fetch: Fetch | None = None) -> None:
-    """Gets the weights of both frozen networks of a pretrained model, or raises `ConfigError`."""
-    for weights in (resnet.WEIGHTS, dino.WEIGHTS):
-        (fetch or resnet.fetched)(weights, name)
+def fetch_model_weights(config: RunConfig, fetch: Fetch | None = None) -> None:
+    """Gets the frozen networks that a run of a pretrained model needs, or raises `ConfigError`."""
+    for weights in (resnet.WEIGHTS, *([dino.WEIGHTS] if has_critic(config) else [])):
+        (fetch or resnet.fetched)(weights, config.model or "")
 
 
-def _fetch_weights(values: Mapping[str, Any], fetch: Fetch | None) -> None:
+def _fetch_weights(config: RunConfig, values: Mapping[str, Any], fetch: Fetch | None) -> None:
     """Gets the pretrained weights of the model and scorer in `values`, or raises `ConfigError`."""
     if fetch is not None and model_kind(values.get("model")).is_pretrained:
-        fetch_model_weights(values["model"], fetch)
+        fetch_model_weights(with_settings(config, values), fetch)
     if fetch is not None and values.get("score.scorer") == EFFICIENTNET:
         fetch(efficientnet.WEIGHTS, EFFICIENTNET)
 
@@ -393,7 +394,7 @@ def _take_private(resolved: Resolved, fetch: Fetch | None) -> None:
     if config.privacy.epsilon:
         values = _for_mixture(resolved)
         try:
-            _fetch_weights(values, fetch)
+            _fetch_weights(resolved.config, values, fetch)
         except ConfigError as error:  # only the scorer is pretrained
             resolved.lost_scorer = str(error)
             resolved.take({"score.scorer": RANDOM}, "it needs no pretrained weights")

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 from p2pgan.cli.app import app
 from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.errors import P2PGanError
+from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.overlay import files
 from tests.cli.overlays import overlay_file
 
@@ -96,3 +96,18 @@ def test_a_device_that_disagrees_with_the_cpu_fails(tmp_path, monkeypatch, agree
     result = run_doctor(tmp_path, "--device", "cuda", "--json")
     assert result.exit_code == status
     assert findings(result)["steps"]["verdict"] == ("failed" if status else "ok")
+
+
+@pytest.mark.parametrize(
+    ("lacking", "needed_by"), [("resnet", "model"), ("dino", "model"), ("efficientnet", "scorer")]
+)
+def test_weights_that_cannot_be_had_are_a_warning(tmp_path, monkeypatch, lacking, needed_by):
+    def fetched(file, name):
+        if lacking in file.repository:
+            raise ConfigError(message=f"no {lacking}", at=name)
+
+    monkeypatch.setattr("p2pgan.daemon.doctor.machine", lambda *_: [])
+    monkeypatch.setattr("p2pgan.gan.scoring.resnet.fetched", fetched)
+    monkeypatch.setattr("p2pgan.plan.device_check.trials", lambda *_, **__: [])
+    found = findings(run_doctor(tmp_path, "--device", "cpu", "--json"))
+    assert found.keys() == {"keys", f"the {needed_by} for own images"}

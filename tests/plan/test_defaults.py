@@ -9,11 +9,12 @@ from PIL import Image
 import p2pgan
 from p2pgan.config.toml import config_from, flat, merge, nested, to_tables
 from p2pgan.errors import ConfigError
+from p2pgan.gan.scoring import dino, resnet
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.node.roles import check_algorithm
 from p2pgan.plan.defaults import KEYS, with_settings
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.resolver import best_settings, resolve
+from p2pgan.plan.resolver import best_settings, fetch_model_weights, resolve
 from p2pgan.plan.situation import Situation
 
 
@@ -233,3 +234,13 @@ def test_a_run_that_needs_pushes_says_why_and_gets_their_best_form(tables, key):
 @pytest.mark.parametrize(("sparse", "period"), [("none", 12), ("top:0.1", 32)])
 def test_many_paired_nodes_meet_less_often_with_a_sparse_codec(sparse, period):
     assert resolved_with({"nodes": 16, "codec": {"sparse": sparse}}).config.exchange_every == period
+
+
+@pytest.mark.parametrize(
+    ("settings", "needs_dino"),
+    [({}, True), ({"algorithm": "md-gan"}, False), ({"model": "joint-16-masks2"}, False)],
+)
+def test_only_a_run_with_the_second_critic_fetches_its_weights(settings, needs_dino):
+    config, fetched = config_from({"model": "joint-16"} | settings, at="test"), []
+    fetch_model_weights(config, lambda file, name: fetched.append(file))
+    assert fetched == [resnet.WEIGHTS, *[dino.WEIGHTS] * needs_dino]

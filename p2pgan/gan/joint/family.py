@@ -5,7 +5,7 @@ Shape letters: V values of the generator, K classes, S slots.
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from functools import partial
+from functools import cache, partial
 from typing import Final, cast
 
 import numpy as np
@@ -48,6 +48,11 @@ _PROBED: Final = 16
 """The number of images in a probe."""
 
 
+def has_critic(config: RunConfig) -> bool:
+    """Returns whether a run of a `joint-` model trains with the second critic."""
+    return recipe_of(config).has_critic and config.algorithm != "md-gan"
+
+
 class JointFamily(Family):
     """One averaged generator that reconstructs images from their descriptions."""
 
@@ -86,7 +91,9 @@ class JointFamily(Family):
         config = setup.config
         assert config.batch_size is not None
         assert config.exchange_every is not None
-        weights = resnet.fetched(dino.WEIGHTS, self.model.name)
+        weights = partial(resnet.fetched, dino.WEIGHTS, self.model.name)
+        if has_critic(config):
+            weights()  # the critic begins late, and a lack of them must stop the run at once
         return JointTask(
             nodes=[*setup.data.shards],
             examples=self.examples(config, setup.data, setup.device),
@@ -98,7 +105,7 @@ class JointFamily(Family):
             batch=config.batch_size,
             period=config.exchange_every,
             precision=config.train.precision,
-            dino=partial(critic.frozen_dino, weights, setup.device, config.train.precision),
+            dino=cache(lambda: critic.frozen_dino(weights(), setup.device, config.train.precision)),
             has_pairs=config.exchange.draw == "pairs",
             inherited=None if setup.given is None else self.site_table(setup.given),
         )
@@ -145,7 +152,7 @@ class JointFamily(Family):
         cast(JointTask, cohort.task).skip_early_steps()
 
     def slowdown(self, config: RunConfig) -> tuple[int, float]:
-        if not recipe_of(config).has_critic or config.algorithm == "md-gan":
+        if not has_critic(config):
             return 0, 1.0
         batch = config.batch_size or self.model.batch_size
         return 0 if config.start_from else critic.START // batch, critic.SLOWDOWN
