@@ -1,18 +1,19 @@
-"""Provides what all comparison figures share: colors, markers, panels, legends and file names."""
+"""Lays out a comparison's charts as the panels of a figure, with one legend, and publishes it."""
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import cycle
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from p2pgan.comparison.curves import Curve, Curves, SeedRange
+from p2pgan.comparison.curves import Curve, Curves
 from p2pgan.comparison.directory import fitted
-from p2pgan.comparison.read import FinalRecord, GridResults, Group, fits
+from p2pgan.comparison.read import GridResults, Group, fits
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, marker, new_figure, publish
-from p2pgan.views.pictures import COLORS, NOTHING, finish, in_lines, logarithmic, stroke
+from p2pgan.views.drawing.charts import Chart, Remark, Series
+from p2pgan.views.pictures import COLORS, NOTHING, from_zero, in_lines, logarithmic, stroke
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -67,11 +68,6 @@ STROKE_INCHES = 0.38
 
 DIVERGED = "diverged"
 """The label of diverged runs in all figures."""
-LAST_STEP = "after the last step"
-"""The legend label of the diamond marker."""
-DIAMOND = "D"
-"""The marker for a value after the last step."""
-HOLLOW: Mapping[str, Any] = {"marker": DIAMOND, "fillstyle": "none", "markersize": 6.5}
 
 NAME_CHARACTERS_MAX = 200
 """File systems allow 255 bytes per name, which includes suffixes."""
@@ -128,11 +124,6 @@ def colors_of(algorithms: Mapping[str, str]) -> dict[str, str]:
     return {name: colors.get(name) or next(more) for name in algorithms}
 
 
-def look_of(color: str, points: int = 1) -> dict[str, Any]:
-    """Returns the color and matching marker style for a line with `points` points."""
-    return {"color": color, **marker(series_of(color), points)}
-
-
 def series_of(color: str) -> int:
     """Returns the index of the plot marker that is always used with this color."""
     return _MARKED.index(color) if color in _MARKED else 0
@@ -151,127 +142,111 @@ def caption_of(what: str, combination: Mapping[str, Any]) -> str:
     return f"{what}; {values}" if values else what
 
 
-def panels_of(drawn: FigureInputs, rows: int) -> tuple["Figure", list[list["Axes"]]]:
-    """Creates `rows` panels for each number of nodes. Panels in a row share their y-axis."""
-    columns = len(drawn.sizes)
-    width, height = PANEL_INCHES if len(drawn.colors) <= FEW else LARGE_INCHES
-    figure = new_figure(height * rows + KEY_INCHES, width if columns == 1 else PAGE_INCHES)
-    axes = figure.subplots(rows, columns, squeeze=False, sharey="row")
-    return figure, [list(column) for column in axes.T]
+@dataclass(frozen=True)
+class Panel:
+    """A chart, and what it needs to stand among others."""
+
+    chart: Chart
+    groups: Sequence[Group] = ()
+    """Its title names those of these that have diverged."""
+    places: Sequence[float] = ()
+    """If any, the horizontal axis is logarithmic and spans them."""
+    ticks: Sequence[float] = ()
+    names: Sequence[str] | None = None
+    """If set, the horizontal axis has these at 0, 1 and so on."""
+    rotation: int = 0
+    """The degrees by which the names are turned."""
 
 
-def finish_figure(
-    drawn: FigureInputs,
-    figure: "Figure",
-    what: str,
-    title: str,
-    combination: Mapping[str, Any],
-    *,
-    has_key: bool = True,
-) -> Path:
-    """Adds the legend and caption to a figure, and writes its files.
+@dataclass(frozen=True)
+class Plot:
+    """One figure of a comparison. The panels in a row share their vertical axis."""
 
-    Args:
-        drawn: the comparison's results and the output folder.
-        figure: the figure, with all its panels drawn.
-        what: the first part of the file name.
-        title: the first part of the caption.
-        combination: the values of the varied settings that the figure shows.
-        has_key: whether to add a legend; not needed if the panels name the methods.
-    Returns:
-        The PNG file.
+    name: str
+    title: str
+    combination: Mapping[str, Any]
+    """The values of the varied settings that it shows."""
+    columns: Mapping[int, Sequence[Panel]]
+    """The panels for each number of nodes, from the top."""
+    styles: Mapping[str, str] = field(default_factory=dict)
+    """The line styles that the legend explains, by label."""
+    has_key: bool = True
+    more_inches: float = 0
+    """The height that it needs beyond the usual."""
+
+    @property
+    def series(self) -> list[Series]:
+        lines = (one for column in self.columns.values() for p in column for one in p.chart.series)
+        return [line for line in lines if isinstance(line, Series) and line.points]
+
+
+def published(drawn: FigureInputs, plot: Plot) -> Path:
+    """Draws a figure, writes its files, and returns the PNG file.
+
     Raises:
         RecordError: if it cannot be written.
     """
-    width = figure.get_figwidth()
-    if has_key:
-        keys = _keys(drawn, figure)
-        names = [in_lines(name, int((width - STROKE_INCHES) * LETTERS_PER_INCH)) for name in keys]
-        widest = STROKE_INCHES + max(map(len, keys), default=0) / LETTERS_PER_INCH
-        columns = min(len(keys), int(width / widest)) or 1
-        figure.set_figheight(figure.get_figheight() + LINE_INCHES * -(-len(keys) // columns))
-        figure.legend(list(keys.values()), names, loc="outside lower center", ncols=columns)
+    columns, rows = len(plot.columns), max(map(len, plot.columns.values()))
+    width, height = PANEL_INCHES if len(drawn.colors) <= FEW else LARGE_INCHES
+    width = width if columns == 1 else PAGE_INCHES
+    figure = new_figure(height * rows + KEY_INCHES + plot.more_inches, width)
+    grid = figure.subplots(rows, columns, squeeze=False, sharey="row")
+    for column, (nodes, panels) in enumerate(plot.columns.items()):
+        for row, panel in enumerate(panels):
+            _draw(panel, grid[row, column], f"n = {nodes}" if columns > 1 and not row else "")
+            if column:
+                grid[row, column].set_ylabel("")
+            if panel.chart.from_zero:
+                from_zero([*grid[row]])
+    if plot.has_key:
+        _add_key(figure, _keys(drawn, plot))
     for axes in figure.axes:
         if drawn.comparison.titled(label := axes.get_ylabel()) != label:  # the names need room
             axes.set_ylabel(drawn.comparison.titled(re.sub(r" \(\w+ is better\)", "", label)))
-    title = drawn.comparison.titled(title)
-    figure.set_label(caption_of(f"{title}; n = {', '.join(map(str, drawn.sizes))}", combination))
+    title = f"{drawn.comparison.titled(plot.title)}; n = {', '.join(map(str, drawn.sizes))}"
+    figure.set_label(caption_of(title, plot.combination))
     figure.align_ylabels()
-    path = drawn.folder / file_name(what, combination)
+    path = drawn.folder / file_name(plot.name, plot.combination)
     publish(figure, path)
     return path
 
 
-def _keys(drawn: FigureInputs, figure: "Figure") -> dict[str, "Line2D"]:
-    """Returns the legend entries by label: the methods drawn, then those added by `explain`."""
-    lines = [line for axes in figure.axes for line in axes.lines]
-    colors = {line.get_color() for line in lines}
-    keys = {name: stroke(**look_of(c)) for name, c in drawn.colors.items() if c in colors}
-    return keys | {str(line.get_label()): line for line in figure.lines}
-
-
-def explain(axes: "Axes", name: str, style: str = "", color: str = INK, **look: Any) -> None:
-    """Adds a line style or marker to the figure's legend."""
-    axes.figure.lines.append(stroke(color, style, label=name, in_layout=False, **look))
-
-
-def finish_panel(
-    axes: "Axes",
-    what: str,
-    nodes: int,
-    groups: Sequence[Group],
-    *,
-    x: str = "iterations",
-    log: bool = False,
-) -> None:
-    """Labels a panel, and names the methods that have diverged runs."""
-    names = list(dict.fromkeys(group.name for group in groups if group.diverged))
-    diverged = f"{DIVERGED}: {', '.join(names)}" if names else ""
-    empty = "" if names or axes.texts else NOTHING
-    place = axes.get_subplotspec()
-    assert place is not None
-    is_headed = place.is_first_row() and place.get_gridspec().ncols > 1
-    title = "; ".join(filter(None, [f"n = {nodes}" if is_headed else "", diverged]))
-    title = in_lines(title, int(axes.bbox.width / axes.figure.dpi * LETTERS_PER_INCH))
-    finish(axes, title, x=x, y=what if place.is_first_col() else "", log=log, empty=empty)
-
-
-def level(axes: "Axes", color: str, point: SeedRange) -> None:
-    """Draws a dashed horizontal line at the median of `point`, with markers at both ends."""
-    axes.axhline(point.middle, 0.02, 0.98, linestyle="--", linewidth=0.9, **look_of(color))
-
-
-def log_x(axes: "Axes", places: Sequence[float]) -> None:
-    if places:
-        axes.set_xlim(min(places) / 1.2, max(places) * 1.2)
+def _draw(panel: Panel, axes: "Axes", heading: str) -> None:
+    diverged = ", ".join(dict.fromkeys(group.name for group in panel.groups if group.diverged))
+    has_remark = any(isinstance(line, Remark) for line in panel.chart.series)
+    panel.chart.plot_bare(axes, "" if diverged or has_remark else NOTHING)
+    title = "; ".join(filter(None, [heading, diverged and f"{DIVERGED}: {diverged}"]))
+    letters = int(axes.bbox.width / axes.figure.dpi * LETTERS_PER_INCH)
+    axes.set_title(in_lines(title, letters), loc="left")
+    if panel.places:
+        axes.set_xlim(min(panel.places) / 1.2, max(panel.places) * 1.2)
         logarithmic(axes, "x")
+    if panel.ticks:
+        axes.set_xticks(panel.ticks)
+    if panel.names is not None:
+        turned = {"rotation": panel.rotation, "ha": "right", "rotation_mode": "anchor"}
+        look: dict[str, Any] = turned if panel.rotation else {}
+        axes.xaxis.set_visible(True)
+        axes.set_xticks(range(len(panel.names)), panel.names, **look)
+        axes.set_xlim(-0.5, max(1, len(panel.names)) - 0.5)
 
 
-def on_samples(drawn: FigureInputs, record: FinalRecord = "scores") -> str:
-    samples = drawn.comparison.samples(record)
-    return f"; {samples}" if samples else ""
+def _keys(drawn: FigureInputs, plot: Plot) -> dict[str, "Line2D"]:
+    """Returns the legend's entries by label: the methods, the line styles, and other signs."""
+    shown = {line.name for line in plot.series}
+    keys = {
+        name: stroke(color, **marker(series_of(color), 1))
+        for name, color in drawn.colors.items()
+        if name in shown
+    }
+    keys |= {label: stroke(INK, style) for label, style in plot.styles.items()}
+    return keys | {label: key for line in plot.series for label, key in line.keys().items()}
 
 
-def band(drawn: FigureInputs, what: str = "band") -> str:
-    """Returns the caption text that explains error bands or bars; empty with only one seed."""
-    several = len(drawn.comparison.axis("seed")) > 1
-    return f"; {what}: least to greatest over seeds" if several else ""
-
-
-def diamonds(axes: "Axes", color: str, seen: Sequence[SeedRange]) -> None:
-    x, y = [point.x for point in seen], [point.middle for point in seen]
-    if x:
-        axes.plot(x, y, color=color, linestyle="", **HOLLOW)
-        axes.plot(x, y, linestyle="", **look_of(color))
-        explain(axes, LAST_STEP, **HOLLOW)
-
-
-def ends(drawn: FigureInputs, group: Group, x: float) -> list[SeedRange]:
-    """Returns the group's final FID (median and range over seeds) as a point to plot at `x`.
-
-    The list has that one point, or is empty if no run has a final FID.
-    """
-    median = group.median(f"{drawn.comparison.judged}.fid.mean")
-    if median is None:
-        return []
-    return [SeedRange(x=x, low=median.min, middle=median.median, high=median.max)]
+def _add_key(figure: "Figure", keys: Mapping[str, "Line2D"]) -> None:
+    width = figure.get_figwidth()
+    names = [in_lines(name, int((width - STROKE_INCHES) * LETTERS_PER_INCH)) for name in keys]
+    widest = STROKE_INCHES + max(map(len, keys), default=0) / LETTERS_PER_INCH
+    columns = min(len(keys), int(width / widest)) or 1
+    figure.set_figheight(figure.get_figheight() + LINE_INCHES * -(-len(keys) // columns))
+    figure.legend(list(keys.values()), names, loc="outside lower center", ncols=columns)

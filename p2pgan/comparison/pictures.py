@@ -1,4 +1,4 @@
-"""Draws the figures of a comparison: training curves, final scores and costs.
+"""Describes the figures of a comparison: training curves, final scores and costs.
 
 A figure has one panel per number of nodes, and an algorithm always has the same color and marker. A
 line is the median over seeds of the mean over nodes, and its band spans all seeds. A diamond marks
@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-import numpy as np
+from msgspec.structs import replace
 
 from p2pgan.comparison.curves import (
     Curves,
@@ -27,48 +27,36 @@ from p2pgan.comparison.curves import (
     over_seeds,
     seconds,
 )
-from p2pgan.comparison.panels import (
-    COLOR_OF,
-    DIVERGED,
-    FEW,
-    HOLLOW,
-    KEY_INCHES,
-    LAST_STEP,
-    FigureInputs,
-    band,
-    diamonds,
-    ends,
-    explain,
-    finish_figure,
-    finish_panel,
-    level,
-    log_x,
-    look_of,
-    on_samples,
-    panels_of,
-    series_of,
-)
-from p2pgan.comparison.read import GridResults, Group
+from p2pgan.comparison.panels import DIVERGED, FEW, FigureInputs, Panel, Plot, published, series_of
+from p2pgan.comparison.read import FinalRecord, GridResults, Group
 from p2pgan.comparison.tables import is_telling
-from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, new_figure, short, styled
-from p2pgan.views.pictures import draw_line, from_zero
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-
-PANEL_INCHES = (COLUMN_INCHES, 2.6)
-"""The size of a figure with a single panel."""
+from p2pgan.paper import INK, short, styled
+from p2pgan.views.drawing.charts import (
+    Backdrop,
+    Bars,
+    Box,
+    Chart,
+    LastStep,
+    Level,
+    Line,
+    Moments,
+    Remark,
+    Series,
+    Zeros,
+)
 
 STYLES = ("-", "--", ":", "-.")
 """Line styles for the values of a varied key that share a panel."""
 
-ZERO = "v"
-"""The marker for a zero on a logarithmic axis."""
 SIDE_STEP = 0.08
 """The horizontal offset between the bars of two algorithms at the same value."""
 
 _FID: Score = "fid"
 _MS: Score = "ms"
+
+_SENT = "MB sent per node"
+_SILENT = {"sends nothing": "--"}
+_GOAL = "twice centralized"
 
 
 @styled()
@@ -80,22 +68,26 @@ def draw(comparison: GridResults, curves: Curves, folder: Path) -> list[Path]:
     Raises:
         RecordError: if a file cannot be written.
     """
-    if not any(curves.values()):
-        return []
     drawn = FigureInputs(comparison, curves, folder)
-    paths: list[Path | None] = []
+    return [published(drawn, plot) for plot in plots(drawn) if plot is not None]
+
+
+def plots(drawn: FigureInputs) -> Iterator[Plot | None]:
+    """Yields each figure of a comparison, or `None` for one that would show nothing."""
+    comparison = drawn.comparison
+    if not any(drawn.curves.values()):
+        return
     for combination in comparison.combinations():
-        for figure in (_scores, _nodes, _scaling, _traffic, _frontier, _consensus, _forgotten):
-            paths.append(figure(drawn, combination))
+        for plot in (_scores, _nodes, _scaling, _traffic, _frontier, _consensus, _forgotten):
+            yield plot(drawn, combination)
         if comparison.manifest.clock == "virtual":
-            paths.append(_time(drawn, combination))
+            yield _time(drawn, combination)
     for key in ("partition", "overlay"):
-        if len(comparison.values(key)) > 1:
-            paths += [p for rest in comparison.combinations(key) for p in _splits(drawn, key, rest)]
+        for rest in comparison.combinations(key) if len(comparison.values(key)) > 1 else ():
+            yield from _splits(drawn, key, rest)
     for key in comparison.manifest.vary:
         if len(comparison.values(key)) > 1:
-            paths += [_varied(drawn, key, rest) for rest in comparison.combinations(key)]
-    return [path for path in paths if path is not None]
+            yield from (_varied(drawn, key, rest) for rest in comparison.combinations(key))
 
 
 def _shown(drawn: FigureInputs) -> tuple[Score, ...]:
@@ -103,178 +95,299 @@ def _shown(drawn: FigureInputs) -> tuple[Score, ...]:
     return (_MS, _FID) if is_telling(drawn.comparison, _MS) else (_FID,)
 
 
+def _chart(x: str, lines: Iterable[Line], score: Score = _FID) -> Chart:
+    return Chart(x, score.upper(), [*lines], log=score == _FID, from_zero=score == _MS)
+
+
 def _scores(
     drawn: FigureInputs,
     combination: Mapping[str, Any],
-    what: str = "scores",
+    name: str = "scores",
     key: str = "",
     values: Sequence[Any] = (None,),
-) -> Path:
+) -> Plot:
     """Plots FID and MS (an Inception-style score) against training iterations.
 
     With a `key`, it shows the runs of all its `values`, each in its own line style.
     """
-    scores = _shown(drawn)
-    figure, panels = panels_of(drawn, len(scores))
-    for nodes, column in zip(drawn.sizes, panels, strict=True):
-        styles: dict[str, tuple[Group, str]] = {}
+
+    def panel(nodes: int, score: Score) -> Panel:
+        groups: dict[str, Group] = {}
+        lines: list[Series] = []
         for value, style in zip(values, STYLES, strict=False):
-            if key:
-                explain(column[0], str(value), style)
             for group in drawn.groups(nodes, {**combination, key: value}):
-                styles.setdefault(group.key, (group, style))  # once, if it ignores the setting
-        groups = [group for group, _ in styles.values()]
-        for axes, score in zip(column, scores, strict=True):
-            for group, style in styles.values():
-                _curve(axes, drawn, group, iterations, attrgetter(score), style)
-            finish_panel(axes, score.upper(), nodes, groups, log=score == _FID)
-    title = "FID (lower is better)"
-    if _MS in scores:
-        from_zero([top for top, _ in panels])
-        title = f"MS (higher is better) and {title}"
-    title += (key and f" by {key}") + on_samples(drawn) + band(drawn)
-    return finish_figure(drawn, figure, what, title, combination)
+                if group.key not in groups:  # once, if it ignores the setting
+                    groups[group.key] = group
+                    lines += _curve(drawn, group, attrgetter(score), style)
+        return Panel(_chart("iterations", lines, score), [*groups.values()])
+
+    title = "MS (higher is better) and " if _MS in _shown(drawn) else ""
+    title += f"FID (lower is better){key and f' by {key}'}{_on_samples(drawn)}{_band(drawn)}"
+    columns = {nodes: [panel(nodes, score) for score in _shown(drawn)] for nodes in drawn.sizes}
+    styles = dict(zip(map(str, values), STYLES, strict=False)) if key else {}
+    return Plot(name, title, combination, columns, styles)
 
 
-def _time(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
+def _time(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot:
     """Plots FID against virtual time, and marks the faults that all runs have at one time."""
-    figure, panels = panels_of(drawn, 1)
-    for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
-        groups = drawn.groups(nodes, combination)
-        for group in groups:
-            _line(axes, drawn.colors[group.name], over_seeds(drawn.of(group), seconds, _fid))
+
+    def panel(groups: Sequence[Group]) -> Panel:
+        lines = [
+            _of(drawn, Series, one, over_seeds(drawn.of(one), seconds, _fid)) for one in groups
+        ]
         faults = [one.faults_s for group in groups if group.nodes > 1 for one in drawn.of(group)]
-        for time_s in sorted(frozenset.intersection(*faults) if faults else ()):
-            axes.axvline(time_s, color=INK, linestyle=":", linewidth=0.6)
-            explain(axes, "a fault begins or ends", ":")
-        finish_panel(axes, "FID", nodes, groups, x="virtual seconds", log=True)
-    title = f"FID against virtual time{on_samples(drawn)}{band(drawn)}"
-    return finish_figure(drawn, figure, "time", title, combination)
+        times = [(at, 0, 0, 0) for at in sorted(frozenset.intersection(*faults) if faults else ())]
+        lines.append(Moments("a fault begins or ends", [*times], color=INK))
+        return Panel(_chart("virtual seconds", lines), groups)
+
+    columns = {nodes: [panel(drawn.groups(nodes, combination))] for nodes in drawn.sizes}
+    title = f"FID against virtual time{_on_samples(drawn)}{_band(drawn)}"
+    return Plot("time", title, combination, columns)
 
 
-def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
-    """Draws a box plot per method of the nodes' final FID and MS (an Inception-style score)."""
-    scores = _shown(drawn)
-    figure, panels = panels_of(drawn, len(scores))
-    for nodes, column in zip(drawn.sizes, panels, strict=True):
-        groups = drawn.groups(nodes, combination)
-        for axes, score in zip(column, scores, strict=True):
-            for place, group in enumerate(groups):
-                curves = drawn.of(group)
-                values = [v for curve in curves for v in curve.at_end[score].values()]
-                _box(axes, place, values, drawn.colors[group.name])
-                _tell_diverged(axes, place, group, drawn.colors[group.name])
-            finish_panel(axes, score.upper(), nodes, [], x="", log=score == _FID)
-            axes.xaxis.set_visible(True)
-            names = [short(group.name, 32) if score == _FID else "" for group in groups]
-            axes.set_xticks(
-                range(len(names)), names, rotation=35, ha="right", rotation_mode="anchor"
-            )
-            axes.set_xlim(-0.6, len(names) - 0.4)
-    if _MS in scores:
-        from_zero([top for top, _ in panels])
-    figure.set_figheight(figure.get_figheight() + 0.03 * min(32, max(map(len, drawn.colors))))
+def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot:
+    """Plots a box per method of the nodes' final FID and MS (an Inception-style score)."""
+
+    def panel(groups: Sequence[Group], score: Score) -> Panel:
+        lines: list[Series] = []
+        for x, group in enumerate(groups):
+            values = (value for curve in drawn.of(group) for value in curve.at_end[score].values())
+            box = Box(group.name, [(x, y, y, y) for y in values], color=drawn.colors[group.name])
+            lines += [box, *_if_diverged(drawn, group, x)]
+        names = [short(group.name, 32) if score == _FID else "" for group in groups]
+        return Panel(_chart("", lines, score), names=names, rotation=35)
+
+    columns = {
+        nodes: [panel(drawn.groups(nodes, combination), score) for score in _shown(drawn)]
+        for nodes in drawn.sizes
+    }
     legend = "a dot: a node; box: quartiles; all seeds"
-    title = f"Nodes at the end{on_samples(drawn, drawn.comparison.judged_by_node)}; {legend}"
-    return finish_figure(drawn, figure, "nodes", title, combination, has_key=False)
+    title = f"Nodes at the end{_on_samples(drawn, drawn.comparison.judged_by_node)}; {legend}"
+    names_inches = 0.03 * min(32, max(map(len, drawn.colors)))
+    return Plot("nodes", title, combination, columns, has_key=False, more_inches=names_inches)
 
 
-def _scaling(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
+def _scaling(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None:
     """Plots final FID against the number of nodes; `None` with fewer than three node counts.
 
-    A single-node baseline is drawn as a horizontal line.
+    A single-node baseline is a horizontal line.
     """
-    sizes = drawn.sizes
     groups = [group for group in drawn.comparison.of(combination) if drawn.of(group)]
     if len({group.nodes for group in groups} - {1}) < 3:
         return None
-    width, height = PANEL_INCHES if len(drawn.colors) <= FEW else (PAGE_INCHES, 4.4)
-    figure = new_figure(height - KEY_INCHES, width)
-    axes = figure.subplots()
-    for name, color in drawn.colors.items():
+    lines = []
+    for name in drawn.colors:
         own = [group for group in groups if group.name == name]
-        points = [point for group in own for point in ends(drawn, group, group.nodes)]
-        if points and points[0].x == 1:
-            level(axes, color, points[0])
-        else:
-            _bars(axes, points, color, are_joined=True)
-    finish_panel(axes, "FID", 0, groups, x="nodes", log=True)
-    log_x(axes, sizes)
-    axes.set_xticks(sizes)
-    title = f"FID at the end by number of nodes{on_samples(drawn, drawn.comparison.judged)}"
-    return finish_figure(drawn, figure, "scaling", title + band(drawn, "bars"), combination)
+        if points := [point for group in own for point in _ends(drawn, group, group.nodes)]:
+            lines.append(_of(drawn, Level if points[0].x == 1 else Bars, own[0], points))
+    panel = Panel(_chart("nodes", lines), groups, places=drawn.sizes, ticks=drawn.sizes)
+    title = f"FID at the end by number of nodes{_on_samples(drawn, drawn.comparison.judged)}"
+    title += _band(drawn, "bars")
+    more_inches = 0.3 if len(drawn.colors) <= FEW else 1.0
+    return Plot("scaling", title, combination, {0: [panel]}, more_inches=more_inches)
 
 
-def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
+def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None:
     """Plots FID against the bytes sent per node, including the final consensus step.
 
     A method that sends nothing is a horizontal line. A dotted line marks twice the FID of the
     centralized baseline.
     """
-    figure, panels = panels_of(drawn, 1)
-    places: list[float] = []
-    goals: list[float] = []
-    levels: list[SeedRange] = []
-    for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
-        here: list[float] = []
-        groups = drawn.groups(nodes, combination)
-        if goal := goal_of(groups, drawn.curves):
-            axes.axhline(2 * goal, color=COLOR_OF["centralised"], linestyle=":", linewidth=0.9)
-            explain(axes, "twice centralized", ":")
-            goals.append(goal)
-        for group in groups:
-            sent = [p for p in over_seeds(drawn.of(group), megabytes, _fid_trained) if p.x > 0]
-            after = after_last_step(drawn.of(group), megabytes, _fid)
+
+    def panel(groups: Sequence[Group]) -> Panel:
+        lines: list[Series] = []
+        places: list[float] = []
+        for group, curves in zip(groups, map(drawn.of, groups), strict=True):
+            after = after_last_step(curves, megabytes, _fid)
             last = [after] if after and after.x > 0 else []
-            _line(axes, drawn.colors[group.name], [*sent, *last])
-            diamonds(axes, drawn.colors[group.name], last)
-            here += [point.x for point in (*sent, *last)]
-            if not sent and not last:
-                silent = over_seeds(drawn.of(group), iterations, _fid)[-1:]
-                for point in silent:
-                    level(axes, drawn.colors[group.name], point)
-                    explain(axes, "sends nothing", "--")
-                levels += silent
-        finish_panel(axes, "FID", nodes, groups, x="MB sent per node", log=True)
-        log_x(axes, here)
-        places += here
-    if not places:
+            sent = [point for point in over_seeds(curves, megabytes, _fid_trained) if point.x > 0]
+            if sent := [*sent, *last]:
+                lines += [_of(drawn, Series, group, sent), _of(drawn, LastStep, group, last)]
+            else:
+                lines.append(_of(drawn, Level, group, over_seeds(curves, iterations, _fid)[-1:]))
+            places += [point.x for point in sent]
+        goal = goal_of(groups, drawn.curves)
+        chart = replace(_chart(_SENT, lines), levels={_GOAL: 2 * goal} if goal else {})
+        return Panel(chart, groups, places)
+
+    panels = {nodes: panel(drawn.groups(nodes, combination)) for nodes in drawn.sizes}
+    if not any(one.places for one in panels.values()):
         return None
-    title = f"FID against bytes sent{on_samples(drawn)}{band(drawn)}"
-    title += "; dashed: the last scores of methods that send nothing" if levels else ""
-    title += "; dotted: twice that of centralized" if goals else ""
-    return finish_figure(drawn, figure, "traffic", title, combination)
+    title, styles = f"FID against bytes sent{_on_samples(drawn)}{_band(drawn)}", {}
+    if _has_level(panels.values()):
+        title += "; dashed: the last scores of methods that send nothing"
+        styles |= _SILENT
+    if any(one.chart.levels for one in panels.values()):
+        title += "; dotted: twice that of centralized"
+        styles[_GOAL] = ":"
+    return Plot("traffic", title, combination, {n: [one] for n, one in panels.items()}, styles)
 
 
-def _frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
+def _frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None:
     """Plots final FID against bytes sent per node, with a line through the Pareto-optimal methods.
 
     A method that sends nothing is a horizontal line. There is no figure unless two methods send.
     """
-    figure, panels = panels_of(drawn, 1)
-    most = 0
-    for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
-        groups, points = drawn.groups(nodes, combination), list[SeedRange]()
+
+    def panel(groups: Sequence[Group]) -> Panel:
+        lines: list[Series] = []
+        points: list[SeedRange] = []
         for group in groups:
             scored = (curve for curve in drawn.of(group) if curve.points and curve.at_end["fid"])
             sent = statistics.median([megabytes(curve.points[-1]) for curve in scored] or [0.0])
-            for end in ends(drawn, group, sent):
-                if sent > 0:
-                    _bars(axes, [end], drawn.colors[group.name], are_joined=False)
-                    points.append(end)
-                else:
-                    level(axes, drawn.colors[group.name], end)
-                    explain(axes, "sends nothing", "--")
-        if line := best((point.x, point.middle) for point in points):
-            axes.plot(*zip(*line, strict=True), color="#bbbbbb", zorder=1)
-        finish_panel(axes, "FID", nodes, groups, x="MB sent per node", log=True)
-        log_x(axes, [point.x for point in points])
-        most = max(most, len(points))
-    if most < 2:
+            end = _ends(drawn, group, sent)
+            lines.append(_of(drawn, Bars if sent > 0 else Level, group, end, style=""))
+            points += end if sent > 0 else []
+        optimal = best((point.x, point.middle) for point in points)
+        lines.append(Backdrop("", [(x, y, y, y) for x, y in optimal], color="#bbbbbb"))
+        return Panel(_chart(_SENT, lines), groups, [point.x for point in points])
+
+    panels = {nodes: panel(drawn.groups(nodes, combination)) for nodes in drawn.sizes}
+    if all(len(one.places) < 2 for one in panels.values()):
         return None
-    title = f"FID at the end against bytes sent{on_samples(drawn, drawn.comparison.judged)}"
-    title += f"{band(drawn, 'bars')}; the line joins the Pareto-optimal methods"
-    return finish_figure(drawn, figure, "frontier", title, combination)
+    title = f"FID at the end against bytes sent{_on_samples(drawn, drawn.comparison.judged)}"
+    title += f"{_band(drawn, 'bars')}; the line joins the Pareto-optimal methods"
+    styles = _SILENT if _has_level(panels.values()) else {}
+    return Plot("frontier", title, combination, {n: [one] for n, one in panels.items()}, styles)
+
+
+def _consensus(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None:
+    """Plots the consensus distances of generators and discriminators against iterations."""
+
+    def panel(nodes: int, name: str, value: Value) -> Panel:
+        groups = [group for group in drawn.groups(nodes, combination) if group.nodes > 1]
+        lines: list[Series] = []
+        for group in groups:
+            seen = over_seeds(drawn.of(group), iterations, value)
+            lines += [_of(drawn, Series, group, part) for part in _above_zero(seen)]
+            lines += _curve(drawn, group, value)[1:]
+            if zeros := [point for point in seen if point.middle <= 0]:
+                before = sum(isinstance(line, Zeros) for line in lines)
+                lines.append(replace(_of(drawn, Zeros, group, zeros), marker=before))
+        return Panel(Chart("iterations", name, [*lines], log=True), groups)
+
+    is_single = drawn.comparison.scorer
+    shown = {"distance": _g} if is_single else {"distance of G": _g, "distance of D": _d}
+    columns = {nodes: [panel(nodes, *one) for one in shown.items()] for nodes in drawn.sizes}
+    title = "Consensus distance: root mean square of the nodes' distances from their mean"
+    plot = Plot("consensus", title + _band(drawn), combination, columns)
+    if any(not middle for line in plot.series for _, middle, *_ in line.points):
+        title = f"{plot.title}; hollow markers at the floor: 0, all are equal"
+        return Plot("consensus", title, combination, columns)
+    return plot if plot.series else None
+
+
+def _forgotten(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None:
+    """Plots the percentage of classes whose real images the discriminators no longer recognize.
+
+    Returns `None` if that was not measured.
+    """
+
+    def panel(groups: Sequence[Group]) -> Panel:
+        lines = [one for group in groups for one in _curve(drawn, group, attrgetter("forgotten"))]
+        return Panel(Chart("iterations", "classes forgotten, %", [*lines], from_zero=True), groups)
+
+    columns = {nodes: [panel(drawn.groups(nodes, combination))] for nodes in drawn.sizes}
+    title = f"Classes that discriminators have forgotten, of all nodes{_band(drawn)}"
+    plot = Plot("discriminators", title, combination, columns)
+    return plot if plot.series else None
+
+
+def _splits(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Iterator[Plot]:
+    """Plots the training curves under each value of the setting `key`.
+
+    Each value gets its own line style, so a figure holds at most four.
+    """
+    values, most = drawn.comparison.values(key), len(STYLES)
+    for start in range(0, len(values), most):
+        name = f"{key}s-{start // most + 1}" if start else f"{key}s"
+        yield _scores(drawn, rest, name, key, values[start : start + most])
+
+
+def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Plot | None:
+    """Plots final FID against the values of the setting `key`, with the other settings at `rest`.
+
+    A method that ignores the setting is a horizontal line.
+    """
+    if not any(key in group.vary and drawn.of(group) for group in drawn.comparison.of(rest)):
+        return None
+    values = drawn.comparison.values(key)
+    names = [short(str(value), 24) for value in values]
+    is_crowded = max(len(str(value)) for value in values) * len(values) > 30
+
+    def panel(nodes: int) -> Panel:
+        by_name: dict[str, list[tuple[int, Group]]] = {}
+        spared: list[Group] = []
+        for place, value in enumerate(values):
+            for group in drawn.groups(nodes, {**rest, key: value}):
+                if key in group.vary:
+                    by_name.setdefault(group.name, []).append((place, group))
+                elif place == 0:
+                    spared.append(group)
+        lines = [_of(drawn, Level, group, _ends(drawn, group, 0)) for group in spared]
+        for number, placed in enumerate(by_name.values()):
+            aside = SIDE_STEP * (number - (len(by_name) - 1) / 2)
+            seen = [point for at, group in placed for point in _ends(drawn, group, at + aside)]
+            lines.append(_of(drawn, Bars, placed[0][1], seen, "-" if _are_numbers(values) else ""))
+            lines += [one for at, group in placed for one in _if_diverged(drawn, group, at + aside)]
+        return Panel(_chart(key, lines), spared, names=names, rotation=25 * is_crowded)
+
+    title = f"FID at the end by {key}{_on_samples(drawn, drawn.comparison.judged)}"
+    title += _band(drawn, "bars")
+    if any(key not in group.vary for group in drawn.comparison.of(rest)):
+        title += f"; dashed: methods without {key}"
+    return Plot(f"by-{key}", title, rest, {nodes: [panel(nodes)] for nodes in drawn.sizes})
+
+
+def _of(
+    drawn: FigureInputs,
+    kind: type[Series],
+    group: Group,
+    seen: Iterable[SeedRange],
+    style: str = "-",
+) -> Series:
+    """Returns a series in the color and with the marker of the group's method."""
+    color = drawn.colors[group.name]
+    points = [(point.x, point.middle, point.low, point.high) for point in seen]
+    return kind(group.name, [*points], color=color, marker=series_of(color), style=style)
+
+
+def _curve(drawn: FigureInputs, group: Group, y: Value, style: str = "-") -> list[Series]:
+    """Returns the line of a metric during training, and its diamond after the last step."""
+    after = after_last_step(drawn.of(group), iterations, y)
+    line = _of(drawn, Series, group, over_seeds(drawn.of(group), iterations, y), style)
+    return [line, _of(drawn, LastStep, group, [after] if after else [])]
+
+
+def _if_diverged(drawn: FigureInputs, group: Group, x: float) -> list[Series]:
+    remark = Remark(DIVERGED, [(x, 0, 0, 0)], color=drawn.colors[group.name])
+    return [remark] if group.diverged else []
+
+
+def _has_level(panels: Iterable[Panel]) -> bool:
+    return any(isinstance(one, Level) and one.points for p in panels for one in p.chart.series)
+
+
+def _ends(drawn: FigureInputs, group: Group, x: float) -> list[SeedRange]:
+    """Returns the group's final FID (median and range over seeds) as a point to plot at `x`.
+
+    The list has that one point, or is empty if no run has a final FID.
+    """
+    median = group.median(f"{drawn.comparison.judged}.fid.mean")
+    if median is None:
+        return []
+    return [SeedRange(x=x, low=median.min, middle=median.median, high=median.max)]
+
+
+def _on_samples(drawn: FigureInputs, record: FinalRecord = "scores") -> str:
+    samples = drawn.comparison.samples(record)
+    return f"; {samples}" if samples else ""
+
+
+def _band(drawn: FigureInputs, what: str = "band") -> str:
+    """Returns the caption text that explains error bands or bars; empty with only one seed."""
+    several = len(drawn.comparison.axis("seed")) > 1
+    return f"; {what}: least to greatest over seeds" if several else ""
 
 
 def best(points: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
@@ -286,148 +399,9 @@ def best(points: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
     return left
 
 
-def _consensus(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Draws the consensus distances of generators and discriminators against iterations."""
-    shown = (
-        {"distance": _g} if drawn.comparison.scorer else {"distance of G": _g, "distance of D": _d}
-    )
-    figure, panels = panels_of(drawn, len(shown))
-    zeros = False
-    for nodes, column in zip(drawn.sizes, panels, strict=True):
-        groups = [group for group in drawn.groups(nodes, combination) if group.nodes > 1]
-        for axes, (name, value) in zip(column, shown.items(), strict=True):
-            zeros |= _distances(axes, drawn, groups, (iterations, value))
-            finish_panel(axes, name, nodes, groups, log=True)
-    if not any(axes.lines for axes in figure.axes):
-        return None
-    legend = "; hollow markers at the floor: 0, all are equal" if zeros else ""
-    what = "Consensus distance: root mean square of the nodes' distances from their mean"
-    return finish_figure(drawn, figure, "consensus", f"{what}{band(drawn)}{legend}", combination)
-
-
-def _forgotten(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Plots the percentage of classes whose real images the discriminators no longer recognize.
-
-    Returns `None` if that was not measured.
-    """
-    figure, panels = panels_of(drawn, 1)
-    for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
-        groups = drawn.groups(nodes, combination)
-        for group in groups:
-            _curve(axes, drawn, group, iterations, attrgetter("forgotten"))
-        finish_panel(axes, "classes forgotten, %", nodes, groups)
-    if not any(axes.lines for axes in figure.axes):
-        return None
-    from_zero([axes for (axes,) in panels])
-    title = f"Classes that discriminators have forgotten, of all nodes{band(drawn)}"
-    return finish_figure(drawn, figure, "discriminators", title, combination)
-
-
-def _splits(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Iterator[Path]:
-    """Plots the training curves under each value of the setting `key`, and yields the files.
-
-    Each value gets its own line style, so a figure holds at most four.
-    """
-    values, most = drawn.comparison.values(key), len(STYLES)
-    for start in range(0, len(values), most):
-        what = f"{key}s-{start // most + 1}" if start else f"{key}s"
-        yield _scores(drawn, rest, what, key, values[start : start + most])
-
-
-def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | None:
-    """Plots final FID against the values of the setting `key`, with the other settings at `rest`.
-
-    A method that ignores the setting is drawn as a horizontal line.
-    """
-    values = drawn.comparison.values(key)
-    figure, panels = panels_of(drawn, 1)
-    for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
-        by_name: dict[str, list[tuple[int, Group]]] = {}
-        spared: list[Group] = []
-        for place, value in enumerate(values):
-            for group in drawn.groups(nodes, {**rest, key: value}):
-                if key in group.vary:
-                    by_name.setdefault(group.name, []).append((place, group))
-                elif place == 0:
-                    spared.append(group)
-                    for point in ends(drawn, group, place):
-                        level(axes, drawn.colors[group.name], point)
-        for number, (name, placed) in enumerate(by_name.items()):
-            aside = SIDE_STEP * (number - (len(by_name) - 1) / 2)
-            seen = [point for at, group in placed for point in ends(drawn, group, at + aside)]
-            _bars(axes, seen, drawn.colors[name], are_joined=_are_numbers(values))
-            for at, group in placed:
-                _tell_diverged(axes, at + aside, group, drawn.colors[name])
-        finish_panel(axes, "FID", nodes, spared, x=key, log=True)
-        axes.xaxis.set_visible(True)
-        axes.set_xticks(range(len(values)), [short(str(value), 24) for value in values])
-        if max(len(str(value)) for value in values) * len(values) > 30:
-            for label in axes.get_xticklabels():
-                label.set(rotation=25, horizontalalignment="right", rotation_mode="anchor")
-        axes.set_xlim(-0.4, len(values) - 0.6)
-    if not any(key in group.vary and drawn.of(group) for group in drawn.comparison.of(rest)):
-        return None
-    legend = band(drawn, "bars")
-    if any(key not in group.vary for group in drawn.comparison.of(rest)):
-        legend += f"; dashed: methods without {key}"
-    title = f"FID at the end by {key}{on_samples(drawn, drawn.comparison.judged)}{legend}"
-    return finish_figure(drawn, figure, f"by-{key}", title, rest)
-
-
-def _curve(
-    axes: "Axes", drawn: FigureInputs, group: Group, x: Value, y: Value, style: str = "-"
-) -> None:
-    """Plots a metric during training as a line, and after the final consensus step as a diamond."""
-    _line(axes, drawn.colors[group.name], over_seeds(drawn.of(group), x, y), style)
-    after = after_last_step(drawn.of(group), x, y)
-    diamonds(axes, drawn.colors[group.name], [after] if after else [])
-
-
-def _distances(
-    axes: "Axes", drawn: FigureInputs, groups: Sequence[Group], of: tuple[Value, Value]
-) -> bool:
-    """Draws curves on a log axis, with zeros at its bottom. Returns whether there were zeros."""
-    zero_groups, ends_at_zero = 0, False
-    for group in groups:
-        curves, color = drawn.of(group), drawn.colors[group.name]
-        seen, after = over_seeds(curves, *of), after_last_step(curves, *of)
-        for part in _above_zero(seen):
-            _line(axes, color, part)
-        diamonds(axes, color, [after] if after and after.middle > 0 else [])
-        if zeros := [point.x for point in seen if point.middle <= 0]:
-            # Markers grow so that several at the same place stay visible.
-            look: dict[str, Any] = {"marker": ZERO, "markersize": 4 + 2.5 * zero_groups}
-            _at_floor(axes, color, zeros[:: 1 + len(zeros) // 12], look)
-            explain(axes, f"{group.name}: 0", color=color, fillstyle="none", **look)
-            zero_groups += 1
-        if after and after.middle <= 0:
-            _at_floor(axes, color, [after.x], HOLLOW)
-            explain(axes, LAST_STEP, **HOLLOW)
-            ends_at_zero = True
-    return zero_groups > 0 or ends_at_zero
-
-
-def _at_floor(axes: "Axes", color: str, x: Sequence[float], look: Mapping[str, Any]) -> None:
-    """Draws hollow markers at the bottom of the panel, whatever the axis limits are."""
-    how = {**look, "fillstyle": "none", "clip_on": False, "linestyle": ""}
-    how["transform"] = axes.get_xaxis_transform()
-    axes.plot(x, [0.0] * len(x), color=color, **how)
-
-
-def _tell_diverged(axes: "Axes", x: float, group: Group, color: str) -> None:
-    """Writes "diverged" at the top of the panel if a run of the group diverged."""
-    if group.diverged:
-        look: dict[str, Any] = {"rotation": 90, "ha": "center", "va": "top"}
-        axes.text(x, 0.98, DIVERGED, transform=axes.get_xaxis_transform(), color=color, **look)
-
-
 def _are_numbers(values: Sequence[Any]) -> bool:
     """Returns whether all values are numbers, so that a line may join them."""
     return all(isinstance(value, int | float) and not isinstance(value, bool) for value in values)
-
-
-def _line(axes: "Axes", color: str, seen: Sequence[SeedRange], style: str = "-") -> None:
-    draw_line(axes, [(p.x, p.middle, p.low, p.high) for p in seen], series_of(color), style, color)
 
 
 def _above_zero(seen: Sequence[SeedRange]) -> list[list[SeedRange]]:
@@ -444,35 +418,6 @@ def _above_zero(seen: Sequence[SeedRange]) -> list[list[SeedRange]]:
         for is_above, part in groupby(seen, lambda point: point.middle > 0)
         if is_above
     ]
-
-
-def _bars(axes: "Axes", points: Sequence[SeedRange], color: str, *, are_joined: bool) -> None:
-    """Draws medians with bars from minimum to maximum, optionally joined by a line."""
-    if not points:
-        return
-    middle = [point.middle for point in points]
-    below = [point.middle - point.low for point in points]
-    above = [point.high - point.middle for point in points]
-    x = [point.x for point in points]
-    look = {**look_of(color), "linestyle": "-" if are_joined else ""}
-    axes.errorbar(x, middle, [below, above], capsize=2, **look)
-
-
-def _box(axes: "Axes", place: int, values: Sequence[float], color: str) -> None:
-    """Draws a box plot of the nodes' values, with a dot for each node."""
-    from matplotlib.patches import Rectangle  # `Axes.boxplot` would bring pyplot
-
-    if not values:
-        return
-    left, right = place - 0.28, place + 0.28
-    lowest, low, middle, high, highest = np.percentile(values, [0, 25, 50, 75, 100]).tolist()
-    axes.add_patch(Rectangle((left, low), right - left, high - low, fill=False, color=color))
-    axes.plot([left, right], [middle, middle], color=color, linewidth=1.5)
-    for quartile, extreme in ((low, lowest), (high, highest)):
-        axes.plot([place, place], [quartile, extreme], color=color, linewidth=1)
-    # The golden ratio spreads any number of dots evenly, and the same at every drawing.
-    side = [place + 0.36 * ((index * 0.618) % 1 - 0.5) for index in range(len(values))]
-    axes.plot(side, list(values), ".", color=color, alpha=0.45, markersize=4)
 
 
 def _fid_trained(point: Point) -> float | None:

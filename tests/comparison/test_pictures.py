@@ -1,22 +1,21 @@
 """Every figure of a comparison is drawn, whatever the runs came to."""
 
-from unittest.mock import MagicMock
-
 import numpy as np
 import pytest
 
-from p2pgan.comparison import pictures
 from p2pgan.comparison.curves import read_curve
-from p2pgan.comparison.pictures import STYLES, best, draw
+from p2pgan.comparison.panels import FigureInputs
+from p2pgan.comparison.pictures import STYLES, best, draw, plots
 from p2pgan.comparison.read import read
 from p2pgan.paper import publish
 from p2pgan.record.schema import Consensus, Quality, Scores, VectorSent
+from p2pgan.views.drawing.charts import Bars, Level, Series, Zeros
 from tests.comparison.summaries import summary
 
 pytestmark = pytest.mark.slow
 
 
-def drawn(directory):
+def results_and_curves(directory):
     comparison = read(directory)
     curves = {
         group.key: [
@@ -25,7 +24,11 @@ def drawn(directory):
         ]
         for group in comparison.groups
     }
-    return draw(comparison, curves, directory.figures)
+    return comparison, curves
+
+
+def drawn(directory):
+    return draw(*results_and_curves(directory), directory.figures)
 
 
 def names(paths):
@@ -291,51 +294,39 @@ def test_the_frontier_needs_two_methods_that_send(comparison, add, figures):
     assert points == [[[4 * 2**20 / 1e6, fid]] for fid in (50, 40)]
 
 
-@pytest.fixture
-def sketches(monkeypatch):
-    """The panels of each figure by its name. They draw nothing, and keep the calls they get."""
-    kept = {}
-
-    def sketch(panels):
-        return MagicMock(axes=[MagicMock() for _ in range(panels)], get_figheight=lambda: 1)
-
-    def panels_of(inputs, rows):
-        figure = sketch(rows * len(inputs.sizes))
-        return figure, [figure.axes[at : at + rows] for at in range(0, len(figure.axes), rows)]
-
-    stand_ins = {
-        "panels_of": panels_of,
-        "draw_line": lambda axes, rows, *_: axes.line([row[:2] for row in rows]),
-        "finish_figure": lambda _, figure, what, *__, **___: kept.update({what: figure.axes}),
+def described(directory):
+    """The points of each figure's series, panel by panel. Nothing is drawn."""
+    inputs = FigureInputs(*results_and_curves(directory), directory.figures)
+    return {
+        plot.name: [
+            {type(line): line.points for line in panel.chart.series if line.points}
+            for column in plot.columns.values()
+            for panel in column
+        ]
+        for plot in filter(None, plots(inputs))
     }
-    for name in ("_frontier", "finish_panel", "log_x", "explain", "diamonds", "from_zero"):
-        stand_ins[name] = lambda *_, **__: None
-    for name, stand_in in stand_ins.items():
-        monkeypatch.setattr(pictures, name, stand_in)
-    return kept
 
 
 @pytest.mark.always
-def test_each_panel_has_its_own_figures_on_its_own_axis(comparison, add, sketches):
+def test_each_panel_has_its_own_figures_on_its_own_axis(comparison, add):
     add("gossip", 2, summary=summary(50.0))
-    drawn(comparison)
-    sketches["scores"][-1].line.assert_called_once_with([(20, 50.5), (40, 25.5)])
-    of_g, of_d = sketches["consensus"]
-    of_g.line.assert_called_once_with([(20, 0.2), (40, 0.4)])
-    assert of_d.plot.call_args.args == ([20, 40], [0, 0])
-    (early, _), (late, fid) = sketches["traffic"][0].line.call_args.args[0]
+    found = described(comparison)
+    assert found["scores"][-1] == {Series: [(20, 50.5, 50.5, 50.5), (40, 25.5, 25.5, 25.5)]}
+    assert found["consensus"] == [
+        {Series: [(20, 0.2, 0.2, 0.2), (40, 0.4, 0.4, 0.4)]},
+        {Zeros: [(20, 0, 0, 0), (40, 0, 0, 0)]},
+    ]
+    (early, *_), (late, fid, *_) = found["traffic"][0][Series]
     assert (late, fid) == (2 * early, 25.5)
-    assert "scaling" not in sketches
+    assert "scaling" not in found
 
 
 @pytest.mark.always
-def test_bars_of_a_setting_reach_from_the_best_seed_to_the_worst(comparison, add, sketches):
+def test_bars_of_a_setting_reach_from_the_best_seed_to_the_worst(comparison, add):
     add("centralised", 1, summary=summary(5.0))
     for seed, fid in enumerate((10.0, 20.0, 50.0)):
         add("gossip", 2, seed, summary=summary(fid), fanout=1)
     add("gossip", 2, summary=summary(70.0), fanout=2)
-    drawn(comparison)
-    (axes,) = sketches["by-fanout"]
-    assert axes.errorbar.call_args.args == ([0, 1], [20, 70], [[10, 0], [30, 0]])
-    assert axes.errorbar.call_args.kwargs["linestyle"] == "-"
-    assert axes.axhline.call_args.args[0] == 5
+    assert described(comparison)["by-fanout"] == [
+        {Level: [(0, 5, 5, 5)], Bars: [(0, 20, 10, 50), (1, 70, 70, 70)]}
+    ]

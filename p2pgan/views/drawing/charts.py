@@ -17,17 +17,19 @@ from p2pgan.paper import (
     PAGE_INCHES,
     PRINT_DPI,
     color_bar,
+    marker,
     name_ticks,
     new_figure,
     ramp,
     short,
     styled,
 )
-from p2pgan.views.pictures import NOTHING, Pixels, draw_line, finish, from_zero
+from p2pgan.views.pictures import NOTHING, Pixels, draw_line, finish, from_zero, stroke
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure, SubFigure
+    from matplotlib.lines import Line2D
 
 Cell = str | int | float | None
 CsvRows = Iterator[dict[str, Cell]]
@@ -44,6 +46,13 @@ FAULT: Final = "#8f5a00"
 
 _NUMBERED_MAX: Final = 12
 """Nodes of a matrix whose cells have room for numbers."""
+
+_DIAMOND: Final[Mapping[str, Any]] = {
+    "marker": "D",
+    "markersize": 6.5,
+    "fillstyle": "none",
+    "linestyle": "",
+}
 
 _SIGNS: Final[Mapping[str, dict[str, Any]]] = {
     "suspected": {"marker": "^", "color": FAULT, "label": "suspected by a peer"},
@@ -111,6 +120,130 @@ class Line(msgspec.Struct, frozen=True):
         """Returns a line without a band, through points of (x, y)."""
         return cls(name, [(x, y, y, y) for x, y in points])
 
+    def plot(self, axes: "Axes", number: int) -> None:
+        """Draws it with the color and marker of this `number`. A discriminator's is dashed."""
+        draw_line(axes, self.points, number, "--" if self.name.split()[-1:] == ["D"] else "-")
+
+
+class Series(Line, frozen=True, kw_only=True):
+    """A curve that brings its own look. Its subclasses show the same points in other ways."""
+
+    color: str
+    marker: int = 0
+    style: str = "-"
+
+    def plot(self, axes: "Axes", number: int) -> None:
+        del number
+        if self.points:
+            self._plot(axes, *np.array(self.points, float).T)
+
+    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+        draw_line(axes, np.transpose(columns).tolist(), self.marker, self.style, self.color)
+
+    @property
+    def look(self) -> dict[str, Any]:
+        return {"color": self.color, **marker(self.marker, 1)}
+
+    def keys(self) -> dict[str, "Line2D"]:
+        """Returns what the legend must explain besides its color, by label."""
+        return {}
+
+
+class Bars(Series, frozen=True):
+    """Points with a bar from their minimum to their maximum. Without a `style`, none are joined."""
+
+    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+        x, middle, low, high = columns
+        lengths = [middle - low, high - middle]
+        axes.errorbar(x, middle, lengths, capsize=2, linestyle=self.style, **self.look)
+
+
+class Level(Series, frozen=True):
+    """A dashed horizontal line through its one point, with markers at both ends."""
+
+    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+        axes.axhline(columns[1][0], 0.02, 0.98, linestyle="--", linewidth=0.9, **self.look)
+
+
+class Backdrop(Series, frozen=True):
+    """A plain line behind all others."""
+
+    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+        axes.plot(*columns[:2], color=self.color, zorder=1)
+
+
+class Box(Series, frozen=True):
+    """A box plot of points that share their x, with a dot for each."""
+
+    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+        from matplotlib.patches import Rectangle  # `Axes.boxplot` would bring pyplot
+
+        x, values, color = columns[0][0], columns[1], self.color
+        left, right = x - 0.28, x + 0.28
+        lowest, low, middle, high, highest = np.percentile(values, [0, 25, 50, 75, 100]).tolist()
+        axes.add_patch(Rectangle((left, low), right - left, high - low, fill=False, color=color))
+        axes.plot([left, right], [middle, middle], color=color, linewidth=1.5)
+        for quartile, extreme in ((low, lowest), (high, highest)):
+            axes.plot([x, x], [quartile, extreme], color=color, linewidth=1)
+        # The golden ratio spreads any number of dots evenly, and the same at every drawing.
+        side = x + 0.36 * (np.arange(len(values)) * 0.618 % 1 - 0.5)
+        axes.plot(side, values, ".", color=color, alpha=0.45, markersize=4)
+
+
+class LastStep(Series, frozen=True):
+    """A diamond for a value after the last step. For 0, it stands at the floor of the chart."""
+
+    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+        x, y = columns[:2]
+        if y[0] > 0:
+            axes.plot(x, y, color=self.color, **_DIAMOND)
+            axes.plot(x, y, linestyle="", **self.look)
+        else:
+            axes.plot(x, [0.0], color=self.color, **_DIAMOND, **_at_floor(axes))
+
+    def keys(self) -> dict[str, "Line2D"]:
+        return {"after the last step": stroke(INK, **_DIAMOND)}
+
+
+class Zeros(Series, frozen=True):
+    """Hollow markers at the floor of a logarithmic chart. Their size grows with `marker`, so that
+    several at one place stay visible."""
+
+    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+        x = columns[0][:: 1 + len(self.points) // 12]
+        axes.plot(x, 0 * x, **self.look, **_at_floor(axes))
+
+    @property
+    def look(self) -> dict[str, Any]:
+        return {**_DIAMOND, "color": self.color, "marker": "v", "markersize": 4 + 2.5 * self.marker}
+
+    def keys(self) -> dict[str, "Line2D"]:
+        return {f"{self.name}: 0": stroke(**self.look)}
+
+
+class Moments(Series, frozen=True):
+    """A thin vertical line at each x."""
+
+    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+        for x in columns[0]:
+            axes.axvline(x, color=self.color, linestyle=":", linewidth=0.6)
+
+    def keys(self) -> dict[str, "Line2D"]:
+        return {self.name: stroke(self.color, ":")}
+
+
+class Remark(Series, frozen=True):
+    """Its name, written downward from the top of the chart at its one x."""
+
+    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+        look: dict[str, Any] = {"rotation": 90, "ha": "center", "va": "top", "color": self.color}
+        axes.text(columns[0][0], 0.98, self.name, transform=axes.get_xaxis_transform(), **look)
+
+
+def _at_floor(axes: "Axes") -> dict[str, Any]:
+    """Returns the arguments with which y = 0 is the bottom of `axes`, whatever its limits are."""
+    return {"transform": axes.get_xaxis_transform(), "clip_on": False}
+
 
 class Chart(Drawing, frozen=True):
     """Curves with a band from their minimum to their maximum."""
@@ -164,22 +297,26 @@ class Chart(Drawing, frozen=True):
 
     def plot(self, axes: "Axes") -> None:
         """Draws the chart into `axes`, with its legend above them."""
+        if keys := self.plot_bare(axes, next(iter(self.moments), NOTHING)):
+            place: dict[str, Any] = {"loc": "lower right", "bbox_to_anchor": (1, 1), "borderpad": 0}
+            axes.legend(*zip(*keys, strict=True), ncols=self._key_shape()[1], **place)
+
+    def plot_bare(self, axes: "Axes", empty: str) -> list[tuple[Any, str]]:
+        """Draws the chart, or the text `empty` if it has no data. Returns its legend's entries."""
         keys: list[tuple[Any, str]] = []
         # When several runs share a chart, both networks of a run get the run's color.
         runs = [re.sub(" [GD]$", "", line.name) for line in self.series]
         for run, line in zip(runs, self.series, strict=True):
-            style, drawn = "--" if line.name.split()[-1:] == ["D"] else "-", len(axes.lines)
-            draw_line(axes, line.points, [*dict.fromkeys(runs)].index(run), style)
+            drawn = len(axes.lines)
+            line.plot(axes, [*dict.fromkeys(runs)].index(run))
             keys += [(one, short(line.name, 56)) for one in axes.lines[drawn:] if line.name]
         if axes.lines:
             keys += self._plot_marks(axes)
-        is_log, empty = self.log and axes.dataLim.y0 > 0, next(iter(self.moments), NOTHING)
-        finish(axes, "", x=short(self.x), y=short(self.y, 30), log=is_log, empty=empty)
+        is_log = self.log and axes.dataLim.y0 > 0
+        finish(axes, "", x=short(self.x, 40), y=short(self.y, 30), log=is_log, empty=empty)
         if self.from_zero:
             from_zero([axes])
-        if keys:
-            place: dict[str, Any] = {"loc": "lower right", "bbox_to_anchor": (1, 1), "borderpad": 0}
-            axes.legend(*zip(*keys, strict=True), ncols=self._key_shape()[1], **place)
+        return keys
 
     def _plot_marks(self, axes: "Axes") -> Iterator[tuple[Any, str]]:
         """Draws the levels, moments and faults, and yields their entries for the legend."""
