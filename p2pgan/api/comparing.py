@@ -32,11 +32,10 @@ from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import KEYS, with_settings
-from p2pgan.plan.images import unheard
 from p2pgan.plan.prepare import prepare_all, with_model
 from p2pgan.plan.validation import failure_warning, is_at_risk
 from p2pgan.record.verdict import too_short
-from p2pgan.text.notes import Say
+from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import left_text
 
 

@@ -24,7 +24,6 @@ from p2pgan.files import made_whole
 from p2pgan.gan.sampler import Sampler, stretched
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.plan.defaults import is_built_in
-from p2pgan.plan.images import unheard
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import device_of
 from p2pgan.plan.splits import stored_splits
@@ -34,6 +33,7 @@ from p2pgan.results.saved import Run
 from p2pgan.results.site_images import training_images
 from p2pgan.stored.splits import has_proof, trains_on_the_same
 from p2pgan.text.escaping import printable
+from p2pgan.text.notes import unheard
 from p2pgan.types import COORDINATOR
 from p2pgan.views.pictures import png, rows_figure
 

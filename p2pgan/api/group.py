@@ -43,7 +43,7 @@ from p2pgan.plan.inheritance import (
 from p2pgan.plan.prepare import check_without_images
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.escaping import printable
-from p2pgan.text.notes import Say, silent
+from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import is_own
 
@@ -177,7 +177,7 @@ def _try(config: RunConfig, group: Overlay, site: Survey | None) -> None:
         is_new=True,
         daemon=Daemon("", [site] * len(group.nodes) if site else []),
     )
-    resolved = choose_settings(request, silent, fetches=False).run
+    resolved = choose_settings(request, unheard, fetches=False).run
     check_without_images(resolved.config, [np.arange(_IMAGES)])
     is_replayed = resolved.model.kind.traits.relays_rows and resolved.config.robust.is_trusting
     if (kept := history_of(group).kept) and not is_replayed:

@@ -21,10 +21,9 @@ from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.images import unheard
 from p2pgan.plan.prepare import with_model
 from p2pgan.plan.situation import surveys_of
-from p2pgan.text.notes import Say
+from p2pgan.text.notes import Say, unheard
 
 Command = Literal["simulate", "train", "compare", "up", "node"]
 

@@ -41,7 +41,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import listed_in
 from p2pgan.plan import compatibility
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.images import own_images, unheard
+from p2pgan.plan.images import own_images
 from p2pgan.plan.min_patients import small_sites, trained_classes
 from p2pgan.plan.plan import classes_of
 from p2pgan.plan.prepare import check_images, with_model
@@ -55,7 +55,7 @@ from p2pgan.protocol.messages import MAX_LISTED, MAX_MASK_MARKS, Findings, SiteI
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.escaping import printable, shell_word
-from p2pgan.text.notes import Say
+from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own

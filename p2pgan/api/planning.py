@@ -39,7 +39,6 @@ from p2pgan.overlay.resolve import is_family
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import is_built_in, on_one_machine, overlay_properties, with_settings
-from p2pgan.plan.images import unheard
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.prepare import prepare, prepare_all, with_model, with_worker
@@ -51,7 +50,7 @@ from p2pgan.plan.start import keep_private, stored_config, versions
 from p2pgan.plan.validation import failure_warning
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.escaping import printable, shell_word
-from p2pgan.text.notes import Say, only_warnings
+from p2pgan.text.notes import Say, only_warnings, unheard
 from p2pgan.types import COORDINATOR
 
 

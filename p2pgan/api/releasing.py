@@ -18,7 +18,6 @@ from p2pgan.gan.sampler import Sampler
 from p2pgan.pixels import Floats, ImagesU8, to_uint8
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.fingerprint import digest_of
-from p2pgan.plan.images import unheard
 from p2pgan.record.schema import Problem
 from p2pgan.results.audited_sites import all_parts
 from p2pgan.results.best_node import taken
@@ -29,6 +28,7 @@ from p2pgan.results.personal import tuning_images
 from p2pgan.results.saved import Run
 from p2pgan.results.stored_privacy import audit_of
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.text.notes import unheard
 from p2pgan.text.wording import names_text
 
 _SAMPLES, _PER_PART, _SAMPLES_MAX = 300, 100, 1600

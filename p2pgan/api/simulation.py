@@ -19,7 +19,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
-from p2pgan.plan.images import unheard
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.protocol.stopping import Chore
 from p2pgan.record.problems import warnings_of
@@ -27,7 +26,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.results import saved, sheets
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.system.signals import deferred_sigterm
-from p2pgan.text.notes import Say, only_warnings, warn
+from p2pgan.text.notes import Say, only_warnings, unheard, warn
 
 if TYPE_CHECKING:
     from p2pgan.sim.lockstep.simulation import Simulation

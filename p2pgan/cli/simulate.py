@@ -131,7 +131,7 @@ def simulate(
         return
     from p2pgan.api.planning import Request, plan_run
     from p2pgan.api.tracking import Tracking
-    from p2pgan.plan.images import unheard
+    from p2pgan.text.notes import unheard
 
     sources, place = sources.with_data(data or ()), place_from(os.environ)
     is_first = place is None or place.rank == 0

@@ -27,7 +27,7 @@ from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import usual_store
 from p2pgan.data.own import OwnImages, own_of_arrays, own_of_examples, read_own, with_all_classes
 from p2pgan.errors import DataError
-from p2pgan.text.notes import Say, silent
+from p2pgan.text.notes import Say, unheard
 
 _HELD_OUT_MAX: Final = 250
 _SIZE_UNKNOWN: Final = 1000
@@ -169,7 +169,7 @@ class MemoryImages:
             DataError: if there are too few images, or some have a class that the run does not have.
         """
         wanted = replace(wanted, classes=wanted.classes or self.classes)
-        images, report = {}, silent if self.streams else say
+        images, report = {}, unheard if self.streams else say
         for node, site in self.sites.items():
             if isinstance(site, Path):
                 images[node] = read_own(site, wanted, store=usual_store(), say=say)

@@ -31,7 +31,7 @@ from p2pgan.pixels import Indices
 from p2pgan.plan.min_patients import without_unlisted
 from p2pgan.plan.reading import check_labeled, read_sites, reading_rules, wanted_shape
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.text.notes import Say
+from p2pgan.text.notes import Say, unheard
 from p2pgan.types import SITE_SEPARATOR
 from p2pgan.user_code import is_own
 
@@ -43,10 +43,6 @@ _UNITS: Final = ("image", "file", "patient")
 """The values of `Dataset.unit`, from the weakest on."""
 
 Site = TypeVar("Site")
-
-
-def unheard(line: str) -> None:
-    """Discards `line`. It is the default for callbacks that show messages to the user."""
 
 
 @dataclass(frozen=True, eq=False)

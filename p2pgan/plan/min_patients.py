@@ -38,7 +38,7 @@ from p2pgan.plan.reading import (
     reading_rules,
     wanted_shape,
 )
-from p2pgan.text.notes import Say, silent
+from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import count_text, names_text
 
 _KEY = "site.min_patients"
@@ -237,7 +237,7 @@ def small_sites(config: RunConfig) -> list[bool]:
         return []
     try:
         wanted = wanted_shape(config, model(config.model or "mlp-digits").image_shape)
-        sites, _ = read_sites(config, wanted, silent)
+        sites, _ = read_sites(config, wanted, unheard)
     except DataError:
         return []
     census = census_of(config, whole_shards(sites), ())

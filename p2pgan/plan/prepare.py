@@ -46,7 +46,6 @@ from p2pgan.plan.images import (
     resizes_built_in,
     shared_images,
     site_names,
-    unheard,
     with_plan,
     without_images,
 )
@@ -76,7 +75,7 @@ from p2pgan.plan.validation import (
     check_settings,
 )
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.text.notes import Say
+from p2pgan.text.notes import Say, unheard
 
 
 def prepare(

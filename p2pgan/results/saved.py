@@ -37,7 +37,6 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.defaults import is_built_in
-from p2pgan.plan.images import unheard
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.min_patients import unlisted_classes
 from p2pgan.plan.plan import model_of
@@ -50,7 +49,7 @@ from p2pgan.record.rundir import RunDirectory, check_erased, withdrawn
 from p2pgan.results.summary import quality_summary
 from p2pgan.stored.results import latent_stream
 from p2pgan.stored.splits import as_trained
-from p2pgan.text.notes import Say
+from p2pgan.text.notes import Say, unheard
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 

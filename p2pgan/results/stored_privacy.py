@@ -11,10 +11,10 @@ from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.privacy import epsilon
 from p2pgan.plan import guarantee
 from p2pgan.plan.guarantee import Guarantee, Unit
-from p2pgan.plan.images import unheard
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import training_images
 from p2pgan.stored.privacy import logged_epsilon, unrecorded
+from p2pgan.text.notes import unheard
 from p2pgan.types import COORDINATOR
 
 

@@ -1,6 +1,7 @@
 """Locks that end with their process, also on NFS and under Windows.
 
-`filelock` does not do here: it can neither lock a folder nor ask about a lock without taking it.
+`filelock` does not do here. It has no shared lock by which to ask about a holder without being
+taken for one, and under Windows it locks a file's first byte, which keeps others from reading it.
 """
 
 import errno

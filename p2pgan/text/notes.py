@@ -41,5 +41,5 @@ Say = Callable[[str], None]
 """Prints a line on the image owner's terminal; it may name files."""
 
 
-def silent(line: str) -> None:
+def unheard(line: str) -> None:
     """Discards a line for the user."""

@@ -28,7 +28,7 @@ from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.compatibility import idle
-from p2pgan.plan.images import unheard
+from p2pgan.text.notes import unheard
 
 pytestmark = pytest.mark.usefixtures("unrendered")
 

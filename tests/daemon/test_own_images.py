@@ -11,8 +11,8 @@ import pytest
 from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.own import read_own
 from p2pgan.pixels import to_float
-from p2pgan.plan.images import unheard
 from p2pgan.results.saved import Run
+from p2pgan.text.notes import unheard
 from tests.daemon.forked import node_start
 from tests.ports import free_ports
 from tests.sites import write_shaded, write_sites

@@ -13,12 +13,12 @@ from p2pgan.api.evaluation import CHANGED, UNKNOWN, split_doubt
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import RecordError
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.images import unheard
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.splits import NAME, forget_split, record_split, stored_splits
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import training_images
+from p2pgan.text.notes import unheard
 from tests.data.formats import picture
 from tests.docs import terminal
 from tests.docs.terminal import done

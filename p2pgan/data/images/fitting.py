@@ -32,7 +32,7 @@ from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.errors import DataError
 from p2pgan.pixels import ImagesU8
 from p2pgan.system.limits import usable_cores
-from p2pgan.text.notes import Say, silent
+from p2pgan.text.notes import Say, unheard
 
 DARK: Final = 64
 """Images with no brighter pixel are reported: their value range may have been misread."""
@@ -213,7 +213,7 @@ def fitted(
     tree: ImageTree,
     shape: tuple[int, int, int],
     cache: Path | None = None,
-    say: Say = silent,
+    say: Say = unheard,
     masks: MaskReader | None = None,
 ) -> FittedImages:
     """Decodes the images of a folder and resizes them to `shape`, which is `(C, H, W)`.

@@ -19,7 +19,7 @@ from p2pgan.config.image_form import Meaning, ReadingPlan
 from p2pgan.errors import DataError
 from p2pgan.pixels import ImagesU8
 from p2pgan.system.limits import free_memory
-from p2pgan.text.notes import Say, silent
+from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import bytes_text
 
 _IN_MEMORY_BYTES: Final = 1 << 27
@@ -146,7 +146,7 @@ PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
 
 
 def with_progress(
-    items: Iterable[_Item], total: int, verb: str, say: Say = silent
+    items: Iterable[_Item], total: int, verb: str, say: Say = unheard
 ) -> Iterator[_Item]:
     """Yields the items, and reports their count to `PROGRESS`, or else to `say`."""
     say = PROGRESS.get() or say

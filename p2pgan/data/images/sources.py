@@ -37,7 +37,7 @@ from p2pgan.data.images.tree import (
 )
 from p2pgan.data.images.words import are_known_people, is_id, may_be_patients
 from p2pgan.errors import DataError
-from p2pgan.text.notes import Say, silent
+from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import names_text
 
 
@@ -234,7 +234,7 @@ def _mask_marks(rules: Rules, source: ImageTree | Arrays, at: str = "data") -> f
     with suppress(DataError):  # a stray picture needs no mask
         source = placed(source, (), [])
     check_complete(source)
-    kept = kept_folder(rules.scratch, source.root, silent)
+    kept = kept_folder(rules.scratch, source.root, unheard)
     return mask_survey.of_files(source, kept).marks
 
 
@@ -351,7 +351,7 @@ def findings_of(
         return _survey.of_arrays(rules, source.parts)
     with suppress(DataError):  # a stray picture has no say in the plan
         source = placed(source, (), [])
-    kept = kept_folder(store, source.root, silent)
+    kept = kept_folder(store, source.root, unheard)
     return _survey.of_files(source, kept, counts_color=counts_color)
 
 

@@ -25,7 +25,6 @@ from p2pgan.files import made_whole, remove_parts, with_room, write_atomic
 from p2pgan.mixing.algorithms import SystemName
 from p2pgan.plan import start
 from p2pgan.plan.components import Clock
-from p2pgan.plan.images import unheard
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.promise import recorded
@@ -49,7 +48,7 @@ from p2pgan.sim.output import (
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 from p2pgan.stored.splits import other_cause, resumes_with_any_split
 from p2pgan.system.signals import Interrupt, terminable
-from p2pgan.text.notes import Say
+from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import count_text
 
 

@@ -25,7 +25,6 @@ from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import write_checkpoint
 from p2pgan.node.work.gossip import recognition_of
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.images import unheard
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.prepare import prepare_all
@@ -61,7 +60,7 @@ from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
 from p2pgan.sim.virtual.world import MachineStep, NodeFactory, Observers, Physics, Watch, World
 from p2pgan.system.signals import Interrupt
 from p2pgan.text.escaping import shell_word
-from p2pgan.text.notes import Say, note
+from p2pgan.text.notes import Say, note, unheard
 from p2pgan.types import COORDINATOR, NETS, Net
 
 LOOKS_PER_RUN: Final = 10

@@ -166,7 +166,7 @@ def test_scores_of_two_scorers_are_not_drawn_on_one_axis(site, show, folder):
 
 def test_a_list_of_runs_with_several_scorers_names_them(site, show, folder):
     for name, scorer in (("old", "dinov2"), ("new", "efficientnet")):
-        folder.add(name, score={"scorer": scorer})
+        folder.add(name).directory.run_toml.write_text(f'score.scorer = "{scorer}"')
     page = show(site, is_ready=False)
     rows = page.locator("#list tbody")
     expect(rows).to_contain_text("by dinov2")

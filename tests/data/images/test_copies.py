@@ -7,7 +7,7 @@ from p2pgan.data.images.copies import copied_tests, with_near_copies
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.tree import ImageEntry
-from p2pgan.text.notes import silent
+from p2pgan.text.notes import unheard
 
 IMAGES = np.random.default_rng(0).integers(20, 230, (6, 3, 32, 32), dtype=np.uint8)
 CHECKERS = np.indices((32, 32)).sum(0) % 2 * 2 - 1
@@ -34,7 +34,7 @@ def found_of(images, tests=0, **rules):
 )
 def test_only_an_image_that_agrees_in_its_detail_follows_its_original(change, side, is_copy):
     found = found_of(np.stack([*IMAGES, IMAGES[0] + change])[..., :side, :side])
-    is_test = with_near_copies(found, np.arange(7) == 0, silent)
+    is_test = with_near_copies(found, np.arange(7) == 0, unheard)
     assert is_test.tolist() == [True] + [False] * 5 + [is_copy]
 
 
@@ -58,4 +58,4 @@ def test_a_marked_test_image_that_is_trained_on_is_left_out_unless_privacy_needs
     rules, groups, left_out
 ):
     found = found_of(IMAGES[[0, 1, 2, 3, 1, 4]], tests=3, **rules)
-    assert copied_tests("scans", found, groups, silent) == left_out
+    assert copied_tests("scans", found, groups, unheard) == left_out

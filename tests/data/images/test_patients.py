@@ -11,7 +11,7 @@ from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.tree import ImageEntry
 from p2pgan.data.images.words import may_be_patients
 from p2pgan.errors import DataError
-from p2pgan.text.notes import silent
+from p2pgan.text.notes import unheard
 
 
 def groups(tags, together, **rules):
@@ -20,7 +20,7 @@ def groups(tags, together, **rules):
     found = FittedImages(
         np.zeros((len(tags), 1, 1, 1)), files, [], [], [], Rules(**rules), patients=tags
     )
-    return grouped("scans", found, together, silent)
+    return grouped("scans", found, together, unheard)
 
 
 @pytest.mark.parametrize("together", ["auto", "patient"])
@@ -109,7 +109,7 @@ def groups_at(paths, together, tags=None, patient=""):
         Rules(),
         patients=tags or [""] * len(files),
     )
-    return grouped("scans", found, together, silent)
+    return grouped("scans", found, together, unheard)
 
 
 @pytest.mark.parametrize(
