@@ -80,7 +80,7 @@ app.command("personalize", hidden=True)(score.personalise)
 app.command(rich_help_panel=RESULTS)(results.withdraw)
 app.add_typer(logs.app, name="logs", rich_help_panel=RESULTS)
 
-app.command(rich_help_panel=PREPARE)(simulate.recipes)
+app.command(rich_help_panel=PREPARE)(config.recipes)
 app.command(rich_help_panel=PREPARE)(config.config)
 app.add_typer(data.app, name="data", rich_help_panel=PREPARE)
 app.add_typer(overlay.app, name="overlay", rich_help_panel=PREPARE)

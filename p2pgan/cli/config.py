@@ -1,4 +1,4 @@
-"""`p2pgan config`: the settings, with their defaults and meanings."""
+"""`p2pgan config` and `p2pgan recipes`: the settings, and ready-made sets of them."""
 
 import textwrap
 from collections.abc import Iterator, Sequence
@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 import typer
 from msgspec.structs import replace
 
+from p2pgan.api.grids import described, recipe_named
 from p2pgan.api.paths import PathLike
 from p2pgan.api.sources import Sources
-from p2pgan.cli.options import DataOption, JsonOption, built_in, values, with_sources
+from p2pgan.cli.options import DataOption, JsonOption, built_in, recipe_names, values, with_sources
 from p2pgan.cli.terminal import print_columns, print_json, say
 from p2pgan.config.reference import Setting, settings, table_meanings
 from p2pgan.config.toml import keys, unknown_key
@@ -183,3 +184,45 @@ def _as_toml(found: Sequence[Setting]) -> Iterator[str]:
 
 def _wrapped(text: str, indent: str) -> str:
     return textwrap.indent(textwrap.fill(text, 76, break_on_hyphens=False), indent)
+
+
+RecipeArgument = Annotated[
+    str | None,
+    typer.Argument(
+        metavar="RECIPE",
+        show_default=False,
+        help="A name from `p2pgan recipes`, or a recipe's TOML file.",
+        autocompletion=recipe_names,
+    ),
+]
+
+
+def recipes(recipe: RecipeArgument = None, as_json: JsonOption = False) -> None:
+    """List the ready-made experiments, or print one to edit.
+
+    Example: p2pgan recipes quickstart
+    """
+    chosen = recipe_named(recipe)
+    if chosen is None:
+        print_recipes(as_json=as_json)
+    elif as_json:
+        print_json(described(chosen))
+    else:
+        typer.echo(chosen.path.read_bytes(), nl=False)
+
+
+def print_recipes(*, as_json: bool) -> None:
+    """Prints the built-in recipes (ready-made experiments), with iterations and node counts."""
+    if as_json:
+        print_json(built_in()["recipes"])
+        return
+    for about in built_in()["recipes"]:
+        nodes = ", ".join(map(str, about["nodes"]))
+        model = about["model"] or f"the usual model of {about['dataset']}"
+        name = about["name"]
+        typer.echo(f"{name}: {about['about']}")
+        typer.echo(
+            f"    {model}, {about['iterations']:,} iterations; "
+            f"{about['simulated_nodes']} nodes in `p2pgan simulate {name}`; "
+            f"{about['runs']} runs of {nodes} nodes in `p2pgan compare {name}`"
+        )

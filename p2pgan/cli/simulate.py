@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal, NamedTuple
 
 import typer
 
-from p2pgan.api.grids import described, recipe_layers, recipe_named
+from p2pgan.api.grids import recipe_layers
 from p2pgan.api.sources import Sources
+from p2pgan.cli.config import RecipeArgument, print_recipes
 from p2pgan.cli.ending import exit_unless_well, print_ending, second_interrupt_exits
 from p2pgan.cli.options import (
     RESUME_HELP,
@@ -19,13 +20,11 @@ from p2pgan.cli.options import (
     NewRunOption,
     PicturesOption,
     TrackOption,
-    built_in,
     images_path,
-    recipe_names,
     with_sources,
 )
 from p2pgan.cli.runs import run_option
-from p2pgan.cli.terminal import print_json, say
+from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys_without_code, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
@@ -35,48 +34,6 @@ if TYPE_CHECKING:
     from p2pgan.api.tracking import Tracking
     from p2pgan.record.rundir import RunDirectory
     from p2pgan.sim.parallel.ranks import Place
-
-
-RecipeArgument = Annotated[
-    str | None,
-    typer.Argument(
-        metavar="RECIPE",
-        show_default=False,
-        help="A name from `p2pgan recipes`, or a recipe's TOML file.",
-        autocompletion=recipe_names,
-    ),
-]
-
-
-def recipes(recipe: RecipeArgument = None, as_json: JsonOption = False) -> None:
-    """List the ready-made experiments, or print one to edit.
-
-    Example: p2pgan recipes quickstart
-    """
-    chosen = recipe_named(recipe)
-    if chosen is None:
-        print_recipes(as_json=as_json)
-    elif as_json:
-        print_json(described(chosen))
-    else:
-        typer.echo(chosen.path.read_bytes(), nl=False)
-
-
-def print_recipes(*, as_json: bool) -> None:
-    """Prints the built-in recipes (ready-made experiments), with iterations and node counts."""
-    if as_json:
-        print_json(built_in()["recipes"])
-        return
-    for about in built_in()["recipes"]:
-        nodes = ", ".join(map(str, about["nodes"]))
-        model = about["model"] or f"the usual model of {about['dataset']}"
-        name = about["name"]
-        typer.echo(f"{name}: {about['about']}")
-        typer.echo(
-            f"    {model}, {about['iterations']:,} iterations; "
-            f"{about['simulated_nodes']} nodes in `p2pgan simulate {name}`; "
-            f"{about['runs']} runs of {nodes} nodes in `p2pgan compare {name}`"
-        )
 
 
 PROCESS_VARIABLES = ("RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE")

@@ -237,7 +237,7 @@ def earlier_iterations(directory: RunDirectory, config: RunConfig) -> int:
     A site that has joined late lacks the runs of the first editions. It was told their sum with the
     start, and has noted that in `run.toml`.
     """
-    told = directory.read_run_toml().get(RUN_TABLE, {}).get(START_ITERATIONS, 0)
+    told: int = directory.read_run_toml().get(RUN_TABLE, {}).get(START_ITERATIONS, 0)
     return max(told, _iterations_at_site(directory, config))
 
 

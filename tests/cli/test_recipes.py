@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 from p2pgan.api.grids import recipe_layers, recipe_named
 from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
-from p2pgan.cli.simulate import print_recipes
+from p2pgan.cli.config import print_recipes
 from p2pgan.comparison.grid import names
 from p2pgan.errors import ConfigError
 
