@@ -30,7 +30,8 @@ def check_open_length(config: RunConfig) -> None:
             message="a private run takes no time limit: DP-SGD needs a fixed number of iterations, "
             "so that its ε can be computed, and a mixture is fitted once",
             at="privacy",
-            hint="give iterations, such as `-i 3000`, or only `privacy.epsilon` for a better model",
+            hint="give `--iterations`, as in `-i 3000`, or only `privacy.epsilon` for a better "
+            "model",
         )
     if config.coordinator.lose_every:
         message = "a run that loses workers on purpose needs a fixed number of iterations"

@@ -1,7 +1,7 @@
 """The options that commands share, and their values for help texts and shell completion.
 
-A command decorated with `with_sources` gets them, with `--config`, `--set` and the environment, as
-one `Sources`.
+A command decorated with `with_sources` gets those of a run, with `--config`, `--set` and the
+environment, as one `Sources`.
 
 The tables of algorithms, models and overlays take seconds to import, so `tools/make_reference.py`
 copies their names into `built_in.json`. Nothing is validated against that copy.

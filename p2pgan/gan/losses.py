@@ -1,6 +1,6 @@
 """Defines the losses of a generator and a discriminator, and of a single network.
 
-Each loss is a function of one image's logit, with its derivative. A node minimizes the mean over
+A GAN's loss is a function of one image's logit, with its derivative. A node minimizes the mean over
 the batch. `D` below is the sigmoid of the logit `a`, so `-log D = softplus(-a)` and
 `-log(1 - D) = softplus(a)`, which do not overflow.
 

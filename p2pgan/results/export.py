@@ -1,6 +1,7 @@
 """Exports of a run: a generator or a folder of samples, and the mark that identifies them.
 
-`--force` replaces no other file that the user has not named, and `withdraw` deletes these.
+`--force` replaces only marked files and those that the user has named. `withdraw` deletes the
+marked ones.
 """
 
 import math

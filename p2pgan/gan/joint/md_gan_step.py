@@ -3,9 +3,9 @@
 A worker *requests* descriptions, which it draws from its clusters. The coordinator decodes them,
 so every worker gets a batch of its own. The worker trains its heads on that batch, and answers with
 the gradient of the decoder's losses, points of the prior's flow, its image counts, the mean
-descriptions of its classes and its next requests. Its losses compare with blends (`blends.py`), and
-never with a single image. For a model with masks, it also answers with the masks that its
-segmenters find in the generated images.
+descriptions of its classes and its next requests. Its losses compare with blends, and never with a
+single image. For a model with masks, it also answers with the masks that its segmenters find
+in the generated images.
 
 A worker returns the gradient of its losses, and that of a distance from a real image would hold the
 image. So a reconstruction is compared with a *blend*: a weighted mean of the patients in the
@@ -13,9 +13,8 @@ nearest cluster. The weights follow the description along some principal axes of
 are chosen so that no patient has more than half of the squared weights in any blend, nor in any
 linear combination of blends that a coordinator might form.
 
-Shape letters: B batch, D description, H W image, K classes, P trained values.
-
-Shape letters: B batch, D description, M images of a cluster, P its patients, A blends.
+Shape letters: B batch, D description, H W image, K classes, P trained values; for blends,
+M images of a cluster, P its patients, A blends.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence

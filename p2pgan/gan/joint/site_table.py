@@ -9,14 +9,14 @@ A peer can be started afresh, or on other images, while the others hold its old 
 a new *edition* of the row, with its clock at 0. Between peers, the newer copy of a row therefore
 replaces the older one (`keeping_newest_rows`). The site table holds nothing that identifies images.
 
-The prior knows a site by the fixed code of its slot, which enters two matrices linearly. Both are
-rewritten so that each new code acts as the former one did, and so that they ignore whatever is
-not among the codes in use. The former code of a site then no longer calls up its images. That is
-exact for up to 15 sites; beyond, it is the best linear fit, and training does the rest.
+The prior knows a site by the fixed code of its slot, which enters two matrices linearly. When sites
+move to other slots, both are rewritten so that each new code acts as the former one did, and so
+that they ignore whatever is not among the codes in use. The former code of a site then no longer
+calls up its images. That is exact for up to 15 sites; beyond, it is the best linear fit, and
+training does the rest.
 
-Shape letters: V values of the generator, K classes, S slots, D description, L mask labels.
-
-Shape letters: V values of the generator, N slots in use, C values of a code, O outputs.
+Shape letters: V values of the generator, K classes, S slots, D description, L mask labels,
+N slots in use, C values of a code, O outputs.
 """
 
 import math

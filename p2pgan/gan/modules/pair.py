@@ -1,9 +1,9 @@
 """Converts a user's modules, `Model`, `Learner` or `Task` into a model that nodes can train.
 
-Modules with equal outlines can exchange vectors. `repr` would miss what `forward` does, and changes
-with PyTorch's version. Here each PyTorch layer, and each function that the user's code calls, is
-written as its name and non-default arguments. File names, comments, the names of the user's classes
-and all weights are left out.
+A model has an *outline*, and modules with equal outlines can exchange vectors. `repr` would miss
+what `forward` does, and changes with PyTorch's version. An outline has each PyTorch layer, and each
+function that the user's code calls, as its name and non-default arguments. File names, comments,
+the names of the user's classes and all weights are left out.
 """
 
 import hashlib

@@ -3,12 +3,10 @@
 Each query has a few candidates. They are moved onto the query by the method of Lucas and Kanade
 (1981). Its linear system is built from the query alone, so that all candidates share it.
 
-Lengths are in pixels for sides of 28 to 64, and shrink or grow with the side beyond these.
+An alteration's lengths are in pixels for sides of 28 to 64, and follow the side beyond these.
 
 Shape letters: K queries, J candidates of each, H W image, D compared pixels, P terms of a
-movement, T terms of a tone, F frequencies.
-
-Shape letters: K images, C H W image.
+movement, T terms of a tone, F frequencies, C channels.
 """
 
 import math

@@ -3,10 +3,8 @@
 `search.py` gives each image a ratio, which is near 0 for a copy. Real images of patients that the
 search does not contain show which ratios occur by chance.
 
-Shape letters: K query images, M images that are searched, F features.
-
-Shape letters: K query images, M training images, F features, J patients, N real images that are no
-copies.
+Shape letters: K query images, M images that are searched, F features, J patients, N real images
+that are no copies.
 """
 
 import math

@@ -7,9 +7,7 @@ To first order, an FID changes by the mean *influence* of the images that are dr
 is that of a mean (the delta method). This costs one small SVD, and no further images.
 
 Shape letters: N nodes, K samples of one node, C classes (or channels, before height and width),
-F features.
-
-Shape letters: K generated images, M test images, F features, R singular values.
+F features, M test images, R singular values.
 """
 
 import math

@@ -1,10 +1,8 @@
 """Keeps the table of each site's image counts inside the generator, and protects it in merges.
 
-Such a piece has one writer at a time, so of two copies the newer one wins.
+A merge must not average a site's own rows. They have one writer, so the newer of two copies wins.
 
 Shape letters: K classes, S slots, J clusters, P values of the generator.
-
-Shape letters: P values of the generator, S slots.
 """
 
 import hashlib

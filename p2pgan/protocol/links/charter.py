@@ -1,10 +1,11 @@
 """What a node that arrives needs of a run: its charter, and the networks that it starts from.
 
-Any caller that can reach a member may read it, part by part. Members keep no state per caller.
+Any caller that can reach a member may read the charter, part by part. Members keep no state per
+caller.
 
-The node asks all neighbors for the first part of the file, and takes the rest from the first one
-that answers. That works on a connection in either direction, and the neighbor keeps no state. Each
-site's file may have its own discriminator, so the parts of two files are never joined.
+For the networks, the node asks all neighbors for the first part of their file, and takes the rest
+from the first one that answers. That works on a connection in either direction. Each site's file
+may have its own discriminator, so the parts of two files are never joined.
 """
 
 import hashlib

@@ -1,7 +1,7 @@
 """One run in lockstep, from its configuration to its run directory, and its snapshots.
 
-A ZIP archive without compression, written and read piece by piece: `head`, and `RANK/NUMBER` for
-the pieces of every process (`p2pgan.gan.serialisation`).
+A snapshot is an uncompressed ZIP archive, written and read piece by piece: `head`, and
+`RANK/NUMBER` for the pieces of every process (`p2pgan.gan.serialisation`).
 """
 
 import hashlib

@@ -1,6 +1,6 @@
 """Turns a log into tables: rows for pandas and networkx, and CSV or Parquet files by kind.
 
-The common columns come first, then the kind's fields. Fields of later log versions are omitted.
+A file has the common columns first, then its kind's fields. It omits those of later log versions.
 """
 
 import csv
