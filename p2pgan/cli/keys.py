@@ -56,8 +56,7 @@ def new(
 
     Example: p2pgan keys new 0 1 --out keys
     """
-    from p2pgan.daemon.joining import any_name
-    from p2pgan.daemon.network.keys import AUTHORIZED, check_new, create
+    from p2pgan.daemon.network.keys import AUTHORIZED, any_name, check_new, create
 
     if host is not None and dials_out:
         message, hint = "a site that only dials out has no host", "leave one of the two out"
@@ -93,8 +92,7 @@ def _introduce(
     nodes: list[str], host: str | None, out: Path, *, as_json: bool, replaces: bool
 ) -> None:
     """Prints the line of one site, and makes its key pair unless it has one."""
-    from p2pgan.daemon.joining import any_name
-    from p2pgan.daemon.network.keys import SECRET, create, only_owner, own_pair
+    from p2pgan.daemon.network.keys import SECRET, any_name, create, only_owner, own_pair
     from p2pgan.daemon.network.site_lines import (
         check_site_name,
         site_address,

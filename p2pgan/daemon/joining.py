@@ -3,8 +3,6 @@
 Any member can describe the run to a newcomer, and that member is not needed afterwards.
 """
 
-import re
-import secrets
 import socket
 from collections.abc import Iterable
 from contextlib import suppress
@@ -21,7 +19,7 @@ from p2pgan.config.toml import LOCAL_KEYS, flat, merge, nested, tables_of, told_
 from p2pgan.daemon.directory import local_of, node_settings
 from p2pgan.daemon.doctor import reach
 from p2pgan.daemon.network.client import conversation, numeric
-from p2pgan.daemon.network.keys import Keyring
+from p2pgan.daemon.network.keys import Keyring, any_name
 from p2pgan.daemon.network.names import LOOKUP_S
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError, OverlayError, RemoteProtocolError, TransportError
@@ -124,12 +122,6 @@ def newcomer(charter: Charter, node: str | None) -> Newcomer:
         )
     since = ours.since if ours else 1 + max((row.since for row in charter.members), default=0)
     return Newcomer(node=name, charter=charter, base=base, since=since)
-
-
-def any_name() -> str:
-    """Returns a new node id: the host name plus some random characters."""
-    host = re.sub(r"[^A-Za-z0-9.-]", "-", socket.gethostname())[:64] or "node"
-    return f"{host}-{secrets.token_hex(2)}"
 
 
 def settings_of(charter: Charter) -> dict[str, Any]:

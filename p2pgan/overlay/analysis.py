@@ -274,7 +274,7 @@ PUSH_TRIALS = 101
 """Number of rumor trials. It is odd, so that the median is a whole number of rounds."""
 
 PUSH_COST_MAX = 25_000_000
-"""Cost limit for all trials, in arcs and nodes visited (a few seconds of work).
+"""Cost limit for all trials, in arcs and nodes visited (about a second of work).
 
 Larger overlays get fewer trials.
 """
@@ -288,7 +288,7 @@ DENSE_NODES_MAX = 1000
 """Maximum overlay size at which the spectral gap is computed from all eigenvalues."""
 
 CONNECTIVITY_COST_MAX = 2_000_000
-"""Cost limit for computing node connectivity, in flows times edges (a few seconds of work)."""
+"""Cost limit for computing node connectivity, in flows times edges (about a second of work)."""
 
 
 @dataclass(frozen=True)
@@ -357,7 +357,7 @@ def stats(overlay: Overlay, rng: np.random.Generator) -> OverlayStats:
         components=components,
         connected=connected,
         diameter=longest,
-        connectivity=_connectivity(graph, connected),
+        connectivity=_connectivity(graph, adjacency_NN) if connected else 0,
         clustering=clustering(adjacency_NN),
         spectral_gap=gap.value,
         push_rounds=push_rounds(overlay, rng, trials=trials),
@@ -494,25 +494,29 @@ def push_rounds(
     return float(np.median(rounds_T))
 
 
-def _connectivity(graph: nx.Graph, connected: bool) -> int | None:
-    """Returns the node connectivity, or `None` if computing it would take too long.
+def _connectivity(graph: nx.Graph, adjacency_NN: "csr_array") -> int | None:
+    """Returns a connected graph's node connectivity, or `None` if that would take too long.
 
-    networkx runs one flow for each non-neighbor of a minimum-degree node, and one for each
-    non-adjacent pair of its neighbors.
+    It takes one flow for each non-neighbor of a minimum-degree node, and one for each non-adjacent
+    pair of its neighbors (Esfahanian and Hakimi 1984). SciPy's flows are far faster than those
+    of networkx.
     """
-    if not connected:
-        return 0
-    _, node = min((degree, index) for index, (_, degree) in enumerate(graph.degree))
-    lowest = list(graph)[node]
-    degree = graph.degree[lowest]
-    strangers = len(graph) - 1 - degree
+    from scipy.sparse import block_array, eye_array
+    from scipy.sparse.csgraph import maximum_flow
+
+    graph = nx.convert_node_labels_to_integers(graph)
+    lowest, count = min(graph, key=graph.degree), len(graph)
+    degree, strangers = len(graph[lowest]), list(nx.non_neighbors(graph, lowest))
     if degree == 1 or not strangers:
-        return int(degree)
-    pairs = math.comb(degree, 2) - nx.triangles(graph, lowest)
-    if (strangers + pairs) * graph.number_of_edges() > CONNECTIVITY_COST_MAX:
+        return degree
+    flows = len(strangers) + math.comb(degree, 2) - nx.triangles(graph, lowest)
+    if flows * graph.number_of_edges() > CONNECTIVITY_COST_MAX:
         return 1 if not nx.is_biconnected(graph) else 2 if degree == 2 else None
-    value: int = nx.node_connectivity(graph)
-    return value
+    pairs = [(lowest, other) for other in strangers]
+    pairs += nx.non_edges(graph.subgraph(graph[lowest]))
+    # Each node becomes an entrance and an exit, between which only one path fits.
+    halves = block_array([[None, eye_array(count)], [adjacency_NN, None]], format="csr", dtype=int)
+    return min(int(maximum_flow(halves, count + one, other).flow_value) for one, other in pairs)
 
 
 class Cuts(NamedTuple):

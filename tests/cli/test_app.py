@@ -108,11 +108,18 @@ def test_every_option_explains_itself(words):
 
 
 @pytest.mark.slow
-def test_help_and_lists_import_nothing_slow(tmp_path):
+@pytest.mark.parametrize(
+    ("lines", "unwanted"),
+    [
+        (("--help", "simulate -h", "runs", "recipes", "config", "overlay list"), SLOW),
+        (("--help", "keys new", "keys new north --host localhost --out more"), {"torch"}),
+    ],
+)
+def test_quick_commands_import_nothing_slow(tmp_path, lines, unwanted):
     code = (
         "import sys\n"
         "from p2pgan.cli.app import app\n"
-        "for line in ('--help', 'simulate -h', 'runs', 'recipes', 'config', 'overlay list'):\n"
+        f"for line in {lines}:\n"
         "    app(line.split(), prog_name='p2pgan', standalone_mode=False)\n"
         "print(*sys.modules, file=sys.stderr)"
     )
@@ -120,7 +127,7 @@ def test_help_and_lists_import_nothing_slow(tmp_path):
         [sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=tmp_path
     )
     assert "Usage: p2pgan" in done.stdout
-    assert set(done.stderr.split()) & SLOW == set()
+    assert set(done.stderr.split()) & unwanted == set()
 
 
 @pytest.mark.slow

@@ -154,6 +154,16 @@ def test_connectivity_is_that_of_networkx(spec):
     assert stats(overlay, rng()).connectivity == nx.node_connectivity(overlay.graph)
 
 
+@pytest.mark.parametrize("seed", range(20))
+def test_connectivity_finds_the_few_nodes_that_join_two_groups(seed):
+    draw, graph = rng(seed), nx.disjoint_union(nx.complete_graph(7), nx.complete_graph(7))
+    for joint in range(14, 15 + seed % 3):  # its degree may be the lowest, though it is in each cut
+        ends = [first + draw.choice(7, draw.integers(1, 4), replace=False) for first in (0, 7)]
+        graph.add_edges_from((joint, int(end)) for end in np.concatenate(ends))
+    overlay = Overlay("joined", nx.relabel_nodes(graph, str))
+    assert stats(overlay, rng()).connectivity == nx.node_connectivity(graph)
+
+
 @pytest.mark.slow
 def test_connectivity_is_left_out_where_it_would_take_long():
     dense = family("erdos-renyi:0.3", 200)

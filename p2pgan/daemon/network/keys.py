@@ -11,6 +11,7 @@ them.
 import os
 import re
 import secrets
+import socket
 import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
@@ -50,6 +51,12 @@ class KeyPair:
 
     public: str
     secret: str = field(repr=False)
+
+
+def any_name() -> str:
+    """Returns a new node id: the host name plus some random characters."""
+    host = re.sub(r"[^A-Za-z0-9.-]", "-", socket.gethostname())[:64] or "node"
+    return f"{host}-{secrets.token_hex(2)}"
 
 
 def check_new(folder: Path, node: str) -> None:

@@ -300,6 +300,14 @@ def stored_state(network: nn.Module) -> dict[str, Tensor]:
     }
 
 
+class _Halving(nn.Module):
+    """Computes the same as `nn.MaxPool2d(2)`, but faster, since it does not note the places."""
+
+    def forward(self, maps: Tensor) -> Tensor:
+        maps = torch.maximum(maps[:, :, :-1:2], maps[:, :, 1::2])
+        return torch.maximum(maps[..., :-1:2], maps[..., 1::2])
+
+
 def _fast(network: Classifier) -> Classifier:
     """Optimizes a classifier in place for inference, which makes it three times as fast on a CPU.
 
@@ -313,6 +321,8 @@ def _fast(network: Classifier) -> Classifier:
             convolution = folded.pop()
             assert isinstance(convolution, nn.Conv2d)
             layer = fuse_conv_bn_eval(convolution, layer)
+        elif isinstance(layer, nn.MaxPool2d):
+            layer = _Halving()
         folded.append(nn.ReLU(inplace=True) if isinstance(layer, nn.ReLU) else layer)
     network.convolutions = nn.Sequential(*folded).requires_grad_(False)
     return network.to(memory_format=torch.channels_last)  # type: ignore[call-overload, no-any-return]

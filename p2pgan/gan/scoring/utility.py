@@ -28,6 +28,7 @@ from torch.nn import functional
 from p2pgan.config.image_form import VOID
 from p2pgan.gan.latents import PIXELS_AT_ONCE
 from p2pgan.gan.modules.state import seeded
+from p2pgan.gan.players import Adam
 from p2pgan.pixels import ImagesU8, to_float
 
 Labels = npt.NDArray[np.int64]
@@ -82,16 +83,19 @@ def trained_classifier(
     steps = min(max(PASSES * count // BATCH, STEPS_MIN), STEPS_MAX)
     with torch.inference_mode(mode=False), torch.enable_grad():
         network = _network(images_KCHW.shape[1:], classes, rng).to(device)
-        adam = torch.optim.Adam(network.parameters(), RATE, fused=True)
+        weights: list[Tensor] = [*network.parameters()]
+        moments = [*map(torch.zeros_like, weights)], [*map(torch.zeros_like, weights)]
         passes = [rng.permutation(count) for _ in range(math.ceil(steps * BATCH / count))]
         batches = np.concatenate(passes)[: steps * BATCH].reshape(steps, BATCH)
         for step, chosen_B in enumerate(batches):
-            adam.param_groups[0]["lr"] = RATE * (1 - step / steps)
-            adam.zero_grad()
             logits = network(_input(images_KCHW[chosen_B], device))
             labels_B = torch.from_numpy(labels_K[chosen_B]).to(device)
-            torch.autograd.backward(functional.cross_entropy(logits, labels_B, label_smoothing=0.1))
-            adam.step()
+            loss = functional.cross_entropy(logits, labels_B, label_smoothing=0.1)
+            gradients = [one.contiguous() for one in torch.autograd.grad(loss, weights)]
+            # `torch.optim` takes seconds to import its compiler, and a fifth of each small step.
+            adam = Adam(RATE * (1 - step / steps), beta1=0.9, beta2=0.999)
+            with torch.no_grad():
+                adam.step(weights, gradients, moments, [torch.tensor(step + 1.0, device=device)])
     return network
 
 
