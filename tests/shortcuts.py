@@ -55,8 +55,17 @@ def rough_searches(monkeypatch):
 
 
 @pytest.fixture
+def rough_releases(monkeypatch):
+    """Before it writes anything, `sample` or `export` searches only a few samples for copies."""
+    for name, count in {"_SAMPLES": 30, "_PER_PART": 10, "_CALIBRATING": 60}.items():
+        monkeypatch.setattr(f"p2pgan.api.releasing.{name}", count)
+
+
+@pytest.fixture
 def rough_audits(monkeypatch):
-    """An audit looks at few samples, and hardly trains its classifiers."""
+    """An audit looks at few samples, and hardly trains its classifiers and its planted leaks."""
+    monkeypatch.setattr("p2pgan.results.audit._PLANTING_STEPS", 5)
+    monkeypatch.setattr("p2pgan.results.audited_sites._PLANTING_STEPS", 2)
     monkeypatch.setattr("p2pgan.api.audit._SAMPLES", 50)
     monkeypatch.setattr("p2pgan.api.audit._SAMPLES_MIN", 50)
     monkeypatch.setattr("p2pgan.results.evaluation._SAMPLES_MIN", 50)

@@ -24,7 +24,7 @@ from tests.gan.sites.plans import SMALL
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.usefixtures("pretrained"),
+    pytest.mark.usefixtures("pretrained", "rough_releases"),
     pytest.mark.filterwarnings("ignore::UserWarning"),
 ]
 

@@ -75,9 +75,11 @@ CHECKS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("guide", [name for name in GUIDES if name != "groups"])
-@pytest.mark.usefixtures("no_forecasts", "rough_audits", "rough_searches")
+@pytest.mark.usefixtures("no_forecasts", "rough_audits", "rough_releases", "rough_searches")
 def test_a_guide_works_as_written(guide, monkeypatch):
     """The guide for groups needs several folders, and has its own test."""
+    monkeypatch.setattr("p2pgan.data.example_sites._OF_A_CLASS", 25)
+    monkeypatch.setattr("p2pgan.data.example_sites._WITH_MASKS", 60)
     if guide == "README":
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)
