@@ -14,6 +14,7 @@ import typer
 from p2pgan.api.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from, recipe_named
 from p2pgan.api.paths import data_dir
 from p2pgan.api.sources import Sources
+from p2pgan.cli.config import RecipeArgument
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import (
     DataOption,
@@ -23,7 +24,6 @@ from p2pgan.cli.options import (
     values_of,
     with_sources,
 )
-from p2pgan.cli.simulate import RecipeArgument
 from p2pgan.cli.terminal import say
 from p2pgan.comparison.cluster.options import Cluster, cluster_from
 from p2pgan.config.run import RunConfig

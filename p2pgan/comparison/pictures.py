@@ -213,7 +213,8 @@ def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None
     panels = {nodes: panel(drawn.groups(nodes, combination)) for nodes in drawn.sizes}
     if not any(one.places for one in panels.values()):
         return None
-    title, styles = f"FID against bytes sent{_on_samples(drawn)}{_band(drawn)}", {}
+    title = f"FID against bytes sent{_on_samples(drawn)}{_band(drawn)}"
+    styles: dict[str, str] = {}
     if _has_level(panels.values()):
         title += "; dashed: the last scores of methods that send nothing"
         styles |= _SILENT
