@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.devices import to_device
-from p2pgan.gan.joint.conditioning import Describer, Stages, mask_columns, standardized
+from p2pgan.gan.joint.conditioning import Describer, Stages, standardized
 from p2pgan.gan.joint.disagreement import Classes, Summary
 from p2pgan.gan.joint.discriminator import pointwise
 from p2pgan.gan.joint.features import augmented, fitted_whitening, views_of
@@ -198,8 +198,7 @@ class Examples:
         indices, chances = self.shard[places], np.repeat(self._classes[1] / counts, counts)
         values = torch.stack([self._descriptions[index] for index in indices.tolist()])
         labels, patients = self.labels[indices], self.patients[places]
-        columns, tones = mask_columns(self.generator), self.generator.columns["contrast"].stop
-        return Clusters.of(values, labels, patients, chances, self.least, columns, tones)
+        return Clusters.of(values, labels, patients, chances, self.least, self.generator)
 
     @cached_property
     def class_means(self) -> ClassMeans:

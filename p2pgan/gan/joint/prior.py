@@ -17,6 +17,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.devices import in_float64, to_device
+from p2pgan.gan.joint.conditioning import mask_columns
 from p2pgan.gan.joint.networks import JointGenerator, Weights
 from p2pgan.gan.joint.shampoo import Optimizer
 
@@ -198,17 +199,17 @@ class Clusters:
         patients: np.ndarray,
         chances: np.ndarray,
         least: int,
-        mask_columns: Sequence[Sequence[int]] = (),
-        tones: int = 0,
+        generator: JointGenerator | None = None,
     ) -> "Clusters":
         """Clusters descriptions by class, with at least `least` patients in each cluster.
 
-        `chances` says how often training draws each of the descriptions. The limit also holds for
-        the values of each mask label, which lie in its `mask_columns`. The first `tones` values
-        are the color and the contrast.
+        `chances` says how often training draws each of the descriptions. The `generator` tells
+        which values are the color and the contrast, and which belong to each mask label. The limit
+        holds for those of a label too.
         """
         own_MD = values_MD.cpu()
-        rare = RareLabels(own_MD, mask_columns, patients, least)
+        rare = RareLabels(own_MD, mask_columns(generator) if generator else (), patients, least)
+        tones = generator.columns["contrast"].stop if generator else 0
         members = [
             cluster
             for label in np.unique(labels)

@@ -16,13 +16,13 @@ LEAST = 8
 
 
 def described(rng, shown):
-    """Returns random descriptions of images that show these labels, and the labels' columns."""
+    """Returns random descriptions of images that show these labels, and their generator."""
     generator = JointGenerator(1, 16, 0, shown.shape[1])
     values, columns = rng.normal(size=(len(shown), generator.described)), mask_columns(generator)
     for of_label, is_shown in zip(columns, shown.T, strict=True):
         values[:, of_label] *= is_shown[:, None]
         values[:, of_label[0]] = np.where(is_shown, 1, -1)
-    return torch.tensor(values).float(), columns
+    return torch.tensor(values).float(), generator
 
 
 @pytest.mark.parametrize("shares", [[0.08], [0.5], [0.1, 0.9], [0.15, 0.3, 0.6]])
@@ -30,8 +30,8 @@ def described(rng, shown):
 def test_a_cluster_has_enough_patients_with_a_label_or_none(seed, shares):
     rng = np.random.default_rng(seed)
     shown, patients = rng.random((300, len(shares))) < shares, rng.integers(200, size=300)
-    values, columns = described(rng, shown)
-    found = Clusters.of(values, np.zeros(300, int), patients, np.ones(300), LEAST, columns)
+    values, generator = described(rng, shown)
+    found = Clusters.of(values, np.zeros(300, int), patients, np.ones(300), LEAST, generator)
     assert sorted(np.concatenate(found.members)) == [*range(300)]
     assert len(found.members) > 1
     for rows in found.members:
@@ -46,11 +46,11 @@ def test_a_cluster_has_enough_patients_with_a_label_or_none(seed, shares):
 def test_a_class_with_one_lesion_does_not_tell_which_of_the_sites_lesions_that_is(seed, labels):
     rng, classes, shown = np.random.default_rng(seed), np.arange(50) // 25, np.ones((50, labels))
     shown[13:49, -1] = 0
-    values, columns = described(rng, shown > 0)
-    swapped = values.clone()
+    values, generator = described(rng, shown > 0)
+    swapped, columns = values.clone(), mask_columns(generator)
     swapped[[[0], [49]], columns[-1]] = values[[[49], [0]], columns[-1]]
     one, other = (
-        Clusters.of(each, classes, np.arange(50), np.ones(50), LEAST, columns)
+        Clusters.of(each, classes, np.arange(50), np.ones(50), LEAST, generator)
         for each in (values, swapped)
     )
     torch.testing.assert_close(one.means_GD[1], other.means_GD[1])
@@ -93,7 +93,8 @@ def test_a_large_site_clusters_and_judges_all_the_few_images_with_a_label(seed):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_patients_many_slices_do_not_decide_the_replaced_values(seed):
-    values, columns = described(np.random.default_rng(seed), np.ones((16, 1), bool))
+    values, generator = described(np.random.default_rng(seed), np.ones((16, 1), bool))
+    columns = mask_columns(generator)
     once, often = (
         RareLabels(values[patients], columns, patients, LEAST).hidden(np.array([0]))
         for patients in (np.arange(16), np.r_[:16, [0] * 44])
