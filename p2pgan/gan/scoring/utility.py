@@ -5,11 +5,6 @@ images alone. Nothing is chosen by the test images.
 
 Source: the classification accuracy score of Ravuri and Vinyals 2019; deviation: a small network.
 
-As for the classifier in `utility.py`, the network and its training are the same for all sets, and
-nothing is chosen by the test images.
-
-Shape letters: K images to learn from, M test images, B batch, C H W image.
-
 Shape letters: K images to learn from, M test images, B batch, C H W image, L mask labels.
 """
 
