@@ -100,6 +100,7 @@ def run_node(
         if plan is None:
             is_hub = launch.node == COORDINATOR
             plan = prepare(launch.config, launch.data_dir, tell, is_coordinator=is_hub, _training=1)
+            plan.load_scorer()
         with node_lock(directory, launch.node):
             keep_private(launch.config, directory)
             return _run_locked(launch, tell, plan, reached, steering or _signals)

@@ -207,6 +207,16 @@ def test_an_address_in_use_leaves_no_log(tmp_path):
     assert not RunDirectory(tmp_path).node_events("0").exists()
 
 
+def test_a_node_that_prepares_itself_does_not_begin_without_its_scorer(tmp_path, monkeypatch):
+    launch = plan_of(experiment_of(tmp_path), tmp_path)
+    config = msgspec.structs.replace(launch.config, score=ScoreConfig(shared=False))
+    lacking = Mock(side_effect=CheckpointError(message="no weights", at="scorer"))
+    monkeypatch.setattr("p2pgan.plan.scoring.load_scorer", lacking)
+    with pytest.raises(CheckpointError, match="no weights"):
+        process.run_node(dataclasses.replace(launch, config=config), lambda line: None)
+    assert not RunDirectory(tmp_path).node_events("0").exists()
+
+
 def test_who_is_there_already_is_not_started_beside_itself(tmp_path):
     """Whoever comes second has no other address that is in use, and touches nothing."""
     experiment = experiment_of(tmp_path)

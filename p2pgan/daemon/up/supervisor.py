@@ -216,6 +216,7 @@ def gathered(
             directory, overlay = options.resume, str(options.resume.overlay_json)
             stored = msgspec.structs.replace(config, overlay=overlay, allow_disconnected=True)
             plan = prepare(stored, data_dir)
+            plan.load_scorer()
             for node, port in ports_of(directory).items():
                 with node_lock(directory, node):  # a clearer error than "port in use"
                     held.append(hold_port(port, at=f"node `{node}` of {directory}"))

@@ -1,5 +1,7 @@
 """The ports that a run holds, and what stays as it was when it goes on."""
 
+from unittest.mock import Mock
+
 import pytest
 import zmq
 
@@ -14,6 +16,7 @@ from p2pgan.daemon.up.supervisor import (
     reserve_ports,
 )
 from p2pgan.errors import ConfigError, RecordError, TransportError
+from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.start import begin
 from p2pgan.record.rundir import RunDirectory
@@ -94,6 +97,16 @@ def test_a_port_that_is_taken_is_named_before_anything_starts(tmp_path):
         for reserved in held:
             reserved.close()
     assert directory.event_files() == []
+
+
+def test_a_run_does_not_resume_without_its_scorer(tmp_path, monkeypatch):
+    directory = begun(tmp_path, [])  # its lack of addresses would be the next error
+    config = with_settings(config_of(directory, {}), {"score.shared": False})
+    lacking = Mock(side_effect=ConfigError(message="no weights", at="scorer"))
+    monkeypatch.setattr("p2pgan.plan.scoring.load_scorer", lacking)
+    options = UpOptions(resume=directory)
+    with pytest.raises(ConfigError, match="no weights"):
+        supervisor.up(config, tmp_path, None, on_progress=print, say=print, options=options)
 
 
 def test_a_reserved_port_is_for_whoever_binds_it_by_its_number():
