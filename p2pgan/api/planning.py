@@ -42,7 +42,7 @@ from p2pgan.plan.defaults import is_built_in, on_one_machine, overlay_properties
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.prepare import prepare, prepare_all, with_model, with_worker
-from p2pgan.plan.reading import has_own, wants_masks
+from p2pgan.plan.reading import has_own
 from p2pgan.plan.resolver import Resolved, fetch_model_weights, resolve
 from p2pgan.plan.scoring_time import fewer_scorings
 from p2pgan.plan.situation import Situation, Way
@@ -200,8 +200,7 @@ def choose_settings(request: Request, say: Say, *, fetches: bool = True) -> Reso
     if request.is_new:
         if not daemon and (overlay := listed_in(config.overlay)) and is_group(overlay):
             say(f"warning: only `p2pgan node start` reads the settings in {config.overlay}")
-        # Masks change the model, so the resolver fetches for them.
-        if fetches and model_kind(config.model).is_pretrained and not wants_masks(config):
+        if fetches and model_kind(config.model).is_pretrained:
             fetch_model_weights(config)
         with reading_progress(say):
             chosen = resolve(run, resnet.fetched if fetches else None)

@@ -359,7 +359,8 @@ def _without_default_model(run: Situation, name: str, cause: ConfigError) -> Con
 
 def fetch_model_weights(config: RunConfig, fetch: Fetch | None = None) -> None:
     """Gets the frozen networks that a run of a pretrained model needs, or raises `ConfigError`."""
-    for weights in (resnet.WEIGHTS, *([dino.WEIGHTS] if has_critic(config) else [])):
+    needs_dino = has_critic(config) and not wants_masks(config)  # the model may lack its labels yet
+    for weights in (resnet.WEIGHTS, *([dino.WEIGHTS] if needs_dino else [])):
         (fetch or resnet.fetched)(weights, config.model or "")
 
 

@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pgan.api.new_settings import settings_of_new_run
-from p2pgan.api.planning import Request, plan_run
+from p2pgan.api.planning import Request, choose_settings, plan_run
 from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from, flat, read_settings
@@ -95,6 +95,13 @@ def test_only_a_run_that_starts_loads_its_scorer(monkeypatch):
     assert settings_of_new_run(sources, "simulate", (), print)[0]["score.scorer"] == "inception"
     with pytest.raises(BegunError):
         plan_run(Request.of(sources, "lockstep"), print)
+
+
+def test_a_plain_run_with_masks_gets_its_weights_before_it_begins(monkeypatch):
+    monkeypatch.setattr("p2pgan.gan.scoring.resnet.fetched", Mock(side_effect=BegunError))
+    settings = ["defaults=plain", "model=joint-16-masks1", "mask_labels=1", "dataset=folder:scans"]
+    with pytest.raises(BegunError):
+        choose_settings(Request.of(Sources({}, None, settings), "lockstep"), print)
 
 
 def test_config_fits_a_time_limit_as_a_comparison_does(tmp_path, monkeypatch, no_forecasts):

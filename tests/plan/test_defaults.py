@@ -238,7 +238,12 @@ def test_many_paired_nodes_meet_less_often_with_a_sparse_codec(sparse, period):
 
 @pytest.mark.parametrize(
     ("settings", "needs_dino"),
-    [({}, True), ({"algorithm": "md-gan"}, False), ({"model": "joint-16-masks2"}, False)],
+    [
+        ({}, True),
+        ({"algorithm": "md-gan"}, False),
+        ({"model": "joint-16-masks2"}, False),
+        ({"masks": True}, False),
+    ],
 )
 def test_only_a_run_with_the_second_critic_fetches_its_weights(settings, needs_dino):
     config, fetched = config_from({"model": "joint-16"} | settings, at="test"), []
