@@ -206,6 +206,16 @@ def test_what_a_last_step_left_is_a_diamond_in_the_key(comparison, add, relog, f
         assert key(figures[name]) == ["gossip", "after the last step"]
 
 
+def test_a_diamond_stands_at_a_loss_below_zero(comparison, add, relog, figures):
+    cell = add("gossip", 2, summary=summary(-2.0))
+    left = [(node, Scores(fid=-2.0, ms=6.0, samples=50, round=4, iterations=10)) for node in "01"]
+    left.append(("", Consensus(g=0.0, d=0.0, round=4, iterations=10)))
+    relog(cell, [*of_seed({"0": -5.0, "1": 1.0}), *left])
+    drawn(comparison)
+    [diamond] = [line for line in figures["scores"].axes[-1].lines if line.get_marker() == "D"]
+    assert np.asarray(diamond.get_ydata()).tolist() == [-2.0]
+
+
 def test_the_end_is_that_of_the_tables_with_its_sample_size(comparison, add, relog, figures):
     thorough = {"fid": {"mean": 8.0}, "samples": 2000}
     cell = add("gossip", 2, summary={**summary(50.0), "quality": thorough}, fanout=1)

@@ -195,7 +195,7 @@ class LastStep(Series, frozen=True):
 
     def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
         x, y = columns[:2]
-        if y[0] > 0:
+        if y[0] != 0:
             axes.plot(x, y, color=self.color, **_DIAMOND)
             axes.plot(x, y, linestyle="", **self.look)
         else:
