@@ -524,10 +524,11 @@ def test_a_circle_is_seen_even_through_a_function():
     assert set(circle([a, b])) == {"p2pgan.gan.losses", "p2pgan.gan.models"}
 
 
-def test_help_waits_for_nothing_slow():
-    """What `p2pgan.cli.app` imports at its head, and what that imports, and so on."""
+@pytest.mark.parametrize("first", ["p2pgan.cli.app", "p2pgan.views.exports.tables"])
+def test_help_and_exports_of_tables_wait_for_nothing_slow(first):
+    """What a module imports at its head, and what that imports, and so on."""
     by_module = {source.module: source for source in sources()}
-    waiting, seen, slow = ["p2pgan.cli.app"], set[str](), []
+    waiting, seen, slow = [first], set[str](), []
     while waiting:
         source = by_module[waiting.pop()]
         seen.add(source.module)
@@ -537,7 +538,7 @@ def test_help_waits_for_nothing_slow():
             elif imported.is_at_head and imported.module in by_module.keys() - seen:
                 waiting.append(imported.module)
     assert slow == []
-    assert seen >= {"p2pgan.cli.app", "p2pgan.errors"}
+    assert seen >= {first, "p2pgan.errors"}
 
 
 def test_the_reading_path_is_short():

@@ -29,7 +29,6 @@ from p2pgan.system.signals import deferred_sigterm
 from p2pgan.text.notes import Say, only_warnings, unheard, warn
 
 if TYPE_CHECKING:
-    from p2pgan.sim.lockstep.simulation import Simulation
     from p2pgan.sim.output import Finished
     from p2pgan.sim.parallel.ranks import Ranks
 
@@ -138,7 +137,7 @@ def simulated(
     limit = WallLimit(start.minutes or 0, start.start_s)
     with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
 
-        def after_round(simulation: "Simulation") -> None:
+        def after_round(simulation: Simulation) -> None:
             watch(simulation)
             limit.after_round(simulation)
             on_round(simulation)

@@ -4,7 +4,7 @@ import io
 import math
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -26,10 +26,6 @@ from p2pgan.views.drawing.charts import CHART_INCHES, Chart, Line, Span
 from p2pgan.views.pictures import DPI, samples_figure, tiles
 from p2pgan.views.site_names import site_names, with_site_names
 from p2pgan.views.summary import ConsensusPoint, RunState, RunSummary
-
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
-
 
 SHADED_MAX: Final = 20
 """The most simulated faults that a chart shades. More would cover it."""
@@ -88,7 +84,7 @@ def scores_caption(summary: RunSummary) -> str:
 
 
 @styled()
-def scores_figure(summary: RunSummary, *, by_time: bool = False) -> "Figure":
+def scores_figure(summary: RunSummary, *, by_time: bool = False) -> Figure:
     """Returns a figure with the charts of `run_charts`, one below the other."""
     charts = run_charts(summary, by_time=by_time)
     figure = new_figure(CHART_INCHES * len(charts) + 0.3, caption=scores_caption(summary))
@@ -102,7 +98,7 @@ def scores_figure(summary: RunSummary, *, by_time: bool = False) -> "Figure":
 
 
 @styled()
-def recognition_figure(recognitions: Recognitions) -> "Figure":
+def recognition_figure(recognitions: Recognitions) -> Figure:
     """Returns heat maps of how well each node's discriminator recognizes each class over time."""
     looks = recognitions.looks
     shown = list(recognitions.last)[:PICTURED_NODES]

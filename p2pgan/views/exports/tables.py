@@ -9,14 +9,13 @@ from contextlib import ExitStack
 from datetime import datetime
 from importlib.util import find_spec
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, TYPE_CHECKING, Any
 
 import msgspec
 import msgspec.inspect as types
 
 from p2pgan.errors import ConfigError, RecordError, unknown_name
 from p2pgan.files import natural
-from p2pgan.overlay.graph import TrafficGraph, traffic_graph
 from p2pgan.record import schema
 from p2pgan.record.order import RecordClock
 from p2pgan.record.rundir import Log, records_of, skimmed
@@ -24,6 +23,9 @@ from p2pgan.record.schema import KINDS, Envelope, Record, Unknown, encode
 from p2pgan.text.escaping import csv_cell
 from p2pgan.types import COORDINATOR
 from p2pgan.views.vectors.accounts import REPEATED
+
+if TYPE_CHECKING:
+    from p2pgan.overlay.graph import TrafficGraph
 
 COMMON = tuple(name for name in Envelope.__struct_fields__ if name not in ("schema", "kind"))
 """Columns of all tables."""
@@ -254,8 +256,10 @@ def _transfer(sender: str, receiver: str, body: schema.VectorBody) -> Row:
     }
 
 
-def exchanges(log: Log, start_s: float, end_s: float) -> TrafficGraph:
+def exchanges(log: Log, start_s: float, end_s: float) -> "TrafficGraph":
     """Returns who received how much from whom, from `start_s` until before `end_s`."""
+    from p2pgan.overlay.graph import traffic_graph  # exports and trackers need no networkx
+
     flows = [
         (row["sender"], row["receiver"], 1, row["bytes"] or 0)
         for row in transfers(log)
