@@ -83,7 +83,7 @@ def sum_up(
                 if counted is None or node in counted
             },
         ),
-        last_step=last_step(plan, directory, logged.rounds),
+        last_step=last_step(plan, directory, logged.rounds, {one.node for one in logged.counted}),
         messages=logged.sent,
         bytes_total=logged.bytes_sent,
         wall_s=wall_s,
@@ -141,10 +141,13 @@ def epsilon_of(plan: Plan, directory: RunDirectory) -> float | None:
     return max((epsilon(spent, delta) for spent in ledgers if spent), default=None)
 
 
-def last_step(plan: Plan, directory: RunDirectory, rounds: int) -> LastStep | None:
+def last_step(
+    plan: Plan, directory: RunDirectory, rounds: int, counted: Collection[str]
+) -> LastStep | None:
     """Returns the outcome of the final step (`--final`), or `None` if no node completed it.
 
-    `rounds` is the number of training rounds that came before that step.
+    `rounds` is the number of training rounds that came before that step. `counted` are the nodes in
+    the run's score; the score before the step is of the same nodes, so that the two compare.
     """
     step = plan.config.final
     if step == "none":  # skip the pass over the logs
@@ -154,10 +157,10 @@ def last_step(plan: Plan, directory: RunDirectory, rounds: int) -> LastStep | No
     is_taken, last_round = False, rounds
     for record in records_of(directory):
         match record.body:
-            case Scores() if record.body.after is None:
-                scores[record.node] = (record.body.fid, record.body.ms)
-            case Scores():
+            case Scores() if record.body.after is not None:
                 is_taken = True
+            case Scores() if record.node in counted:
+                scores[record.node] = (record.body.fid, record.body.ms)
             case Agreed():
                 origins.append(record.body.origin)
             case VectorSent():

@@ -22,6 +22,7 @@ from p2pgan.record.schema import (
     NodeStarted,
     NodeStopped,
     PeerJoined,
+    PeerLost,
     Problem,
     RoundFinished,
     Scores,
@@ -151,7 +152,6 @@ def test_consensus_is_that_of_the_saved_networks(experiment, directory):
 
 
 def test_what_came_of_the_last_step(experiment, tmp_path):
-    """Two of three agree; who never took it counts in what was before only."""
     made = RunDirectory(tmp_path)
     made.run_toml.write_text("")
     for node, origin, fid in (("0", "1", 5.0), ("1", "1", 7.0)):
@@ -166,11 +166,11 @@ def test_what_came_of_the_last_step(experiment, tmp_path):
         )
     config = msgspec.structs.replace(experiment.config, final="agree")
     agreeing = dataclasses.replace(experiment, config=config)
-    step = last_step(agreeing, made, 2)
+    step = last_step(agreeing, made, 2, {"0", "1"})
     assert step is not None
     assert (step.step, step.rounds, step.agreed, step.origin) == ("agree", 9, 2, "1")
     assert step.before == Standing(scores=[(5.0, 3.0), (7.0, 3.0)], consensus={})
-    assert last_step(experiment, made, 2) is None
+    assert last_step(experiment, made, 2, {"0", "1"}) is None
 
 
 def test_of_two_pairs_that_as_many_hold_the_first_nodes_is_told(experiment, tmp_path):
@@ -181,14 +181,35 @@ def test_of_two_pairs_that_as_many_hold_the_first_nodes_is_told(experiment, tmp_
         scores = Scores(round=11, iterations=40, fid=4.0, ms=4.0, samples=20, after="agree")
         log(made, node, Agreed(origin=origin, votes=3, merit=4.0), scores)
     config = msgspec.structs.replace(experiment.config, final="agree")
-    step = last_step(dataclasses.replace(experiment, config=config), made, 2)
+    step = last_step(dataclasses.replace(experiment, config=config), made, 2, {"0", "1"})
     assert step is not None
     assert (step.agreed, step.origin) == (1, "0")
 
 
+def test_a_dead_node_is_in_neither_score_of_the_last_step(experiment, tmp_path):
+    made = RunDirectory(tmp_path)
+    made.run_toml.write_text("")
+    log(made, "1", NodeStarted(), Scores(round=1, iterations=20, fid=200.0, ms=2.0, samples=20))
+    log(
+        made,
+        "0",
+        NodeStarted(),
+        PeerLost(peer="1", reason="closed"),
+        Scores(round=2, iterations=40, fid=6.0, ms=3.0, samples=20),
+        Scores(round=3, iterations=40, fid=5.0, ms=3.0, samples=20, after="average"),
+        NodeStopped(reason="finished", iterations=40, rounds=2),
+    )
+    config = msgspec.structs.replace(experiment.config, final="average")
+    plan = dataclasses.replace(experiment, config=config)
+    final = sum_up(plan, made, wall_s=9.0, interrupted=False)["final"]
+    assert [final[when]["scores"]["fid"]["mean"] for when in ("before", "after")] == [6.0, 5.0]
+
+
 def test_a_last_step_that_nobody_ended_is_none(experiment, directory):
     config = msgspec.structs.replace(experiment.config, final="agree")
-    assert last_step(dataclasses.replace(experiment, config=config), directory, 2) is None
+    assert (
+        last_step(dataclasses.replace(experiment, config=config), directory, 2, {"0", "1"}) is None
+    )
 
 
 def test_discriminators_may_be_of_another_model_than_the_generator(tmp_path):
