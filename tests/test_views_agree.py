@@ -6,7 +6,7 @@ import math
 import os
 import random
 import re
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -18,6 +18,8 @@ from p2pgan.dashboard.state.watched import Playback, WatchedRun
 from p2pgan.record.history import RunHistory
 from p2pgan.record.problems import traffic_text
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import NodeStarted, RoundFinished
+from p2pgan.record.writer import RecordWriter
 from p2pgan.text.wording import bytes_text, duration_text, figure_text
 from p2pgan.views.report.page import report
 from p2pgan.views.summary import summarise
@@ -143,3 +145,24 @@ def test_a_comparison_and_its_dashboard_agree_with_its_runs(clock, tmp_path, mon
         fid = cell["figures"]["scores.fid.mean"]
         ends = [fid["median"], fid["min"], fid["max"]]
         assert group["curves"]["fid"][-1][1:] == pytest.approx(ends)
+
+
+@pytest.mark.parametrize(
+    ("idle_s", "standing"), [(0, "running"), (200, "running"), (400, "silent")]
+)
+def test_no_view_takes_a_resumed_run_for_its_earlier_result(idle_s, standing, tmp_path):
+    run, wall = RunDirectory(tmp_path), datetime.now(UTC) - timedelta(seconds=idle_s)
+    run.run_toml.write_text("nodes = 1\niterations = 60\n")
+    run.write_summary({"iterations": 20, "interrupted": True})
+    with RecordWriter(
+        log := run.node_events("0"), "run", "0", wall=lambda: wall, time_s=lambda: 0.0
+    ) as writer:
+        for body in (NodeStarted(), RoundFinished(round=2, iterations=40)):
+            writer.write(body)
+    os.utime(log, (wall.timestamp(),) * 2)
+    os.utime(run.summary, (wall.timestamp() - 60,) * 2)
+    watched, opened = WatchedRun("run", run), open_run(run.path)
+    for _ in watched.look():
+        pass
+    assert summarise(run).verdict.standing == glance(watched, None).standing == standing
+    assert (opened.summary["iterations"], opened.interrupted) == (40, False)

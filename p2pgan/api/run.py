@@ -42,7 +42,7 @@ from p2pgan.overlay.graph import Topology, TrafficGraph
 from p2pgan.pixels import Floats
 from p2pgan.plan.own_code.loading import admit
 from p2pgan.plan.scoring import spread_out
-from p2pgan.record.rundir import RunDirectory, skimmed
+from p2pgan.record.rundir import RunDirectory, is_summed_up, skimmed
 from p2pgan.record.schema import RunOutcome, Scores
 from p2pgan.results import saved
 from p2pgan.results.best_node import taken
@@ -199,10 +199,10 @@ class Run:
         """The summary that `p2pgan simulate --json` prints.
 
         A run without one, such as daemons started one by one, gives the output of `p2pgan logs
-        summary --json` instead.
+        summary --json` instead. So does a resumed run until it ends again.
         """
         directory = self._saved.directory
-        if directory.summary.is_file():
+        if is_summed_up(directory) or (directory.summary.is_file() and self.outcome):
             return self._worded(directory.read_summary())
         return self._worded(summarise(directory).to_dict())
 

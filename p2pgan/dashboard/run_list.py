@@ -113,11 +113,11 @@ def _free(wanted: str, taken: set[str]) -> str:
 
 
 def thumbnail_of(log: Log) -> Path | None:
-    """Returns the path of one node's newest samples PNG, or `None`, without reading the log."""
+    """Returns the samples PNG of the latest iteration, or `None`, without reading the log."""
     if not isinstance(log, RunDirectory):
         return None
-    files = next(log.path.glob("nodes/*/samples"), log.path / "nodes").glob("*.png")
-    last = max(files, key=lambda file: natural(file.name), default=None)
+    files = log.path.glob("nodes/*/samples/*.png")  # of all nodes, since some may have died
+    last = max(files, key=lambda file: (natural(file.name), file), default=None)
     return last and file_inside(log.path, last)
 
 

@@ -139,9 +139,13 @@ class RunHistory:
             return
         passed_s = (record.wall - (self._worked or record.wall)).total_seconds()
         if passed_s >= 0:  # else a clock is behind
-            was_over = passed_s > PAUSE_S or all(self.ends.values())
-            is_pause = record.kind in _BEFORE_START and bool(self.ends) and was_over
+            is_resume = record.kind in _BEFORE_START and bool(self.ends)
+            is_pause = is_resume and (passed_s > PAUSE_S or self._have_all_ended())
             self.spent_s, self._worked = self.spent_s + passed_s * (not is_pause), record.wall
+
+    def _have_all_ended(self) -> bool:
+        running = (node for node, end in self.ends.items() if not end)
+        return all(node in self.gone for node in running)
 
     def _add_scores(self, node: str, body: Scores, time_s: float) -> None:
         if body.fid is not None and math.isfinite(body.fid):

@@ -353,6 +353,10 @@ def is_summed_up(log: Log) -> bool:
     return last_written_s(log) <= log.summary.stat().st_mtime + LAST_WORDS_S
 
 
+QUIET_S: Final = 300.0
+"""A run that is not summed up counts as over once its log is idle this long."""
+
+
 def last_written_s(log: Log) -> float:
     """Returns when a run last wrote to its log or, while it has none, to its folder."""
     return max(map(_written_s, event_files(log) or [Path(str(log))]))

@@ -16,7 +16,7 @@ from p2pgan.record import schema
 from p2pgan.record.history import RunHistory, figure_in
 from p2pgan.record.order import RecordClock
 from p2pgan.record.problems import worded
-from p2pgan.record.rundir import Log, RunDirectory, skimmed_gulps
+from p2pgan.record.rundir import QUIET_S, Log, RunDirectory, is_summed_up, skimmed_gulps
 from p2pgan.record.schema import UNRECORDED, VECTORS, Record, RunOutcome, Tally
 from p2pgan.record.scores import (
     OfAll,
@@ -41,10 +41,6 @@ from p2pgan.views.stored_outcome import outcome_of
 from p2pgan.views.troubles import NodeTroubles, Outage, Troubles
 from p2pgan.views.vectors.accounts import Drop, OpenVector, OpenVectors
 from p2pgan.views.vectors.exchanges import NodeTraffic, VectorTally, tally
-
-SILENT_AFTER_S = 120.0
-"""An unfinished run counts as running while its last record is younger than this."""
-
 
 SETTINGS = ("algorithm", "dataset", "partition", "seed", "minutes")
 """Keys of the configuration that a summary repeats."""
@@ -437,7 +433,8 @@ class RunState:
         """Returns the summary of a run that has ended with `outcome`, if that is given."""
         history, tally, result = self.history, self.tally, result_of(self.log)
         first, last = self.walls or (datetime.now(UTC),) * 2
-        is_live = not result and (datetime.now(UTC) - last).total_seconds() < SILENT_AFTER_S
+        idle_s = (datetime.now(UTC) - last).total_seconds()
+        is_live = idle_s < QUIET_S and not is_summed_up(self.log)
         verdict = history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid"))
         nodes, edges, loose = self.nodes(), tally.edges(), tally.loose()
         scores = [*map(Score.of, history.counted().values())]

@@ -245,10 +245,10 @@ def test_a_sheet_has_the_asked_images_and_columns(run, ask):
 
 def test_the_thumbnail_is_the_latest_picture(run, ask):
     assert ask(f"{RUN}/thumbnail.png").status_code == 404
-    (folder := run.directory.path / "nodes/a/samples").mkdir(parents=True)
-    for iterations in ("20", "100"):
+    for node, iterations in zip("abab", ("20", "100", "120", "1000"), strict=True):
+        (folder := run.directory.path / f"nodes/{node}/samples").mkdir(parents=True, exist_ok=True)
         (folder / f"{iterations}.png").write_text(iterations)
-    assert ask(f"{RUN}/thumbnail.png").text == "100"
+        assert ask(f"{RUN}/thumbnail.png").text == iterations, "whichever node has come furthest"
 
 
 def test_each_card_is_served_at_its_own_address(ask):

@@ -264,3 +264,12 @@ def test_class_counts_of_sites_are_put_in_one_order(history_of):
     history = history_of(("b", other), shards={"a": Shard(classes=[1, 2])}, class_names=["x", "y"])
     names, held = history.shards()
     assert (names, held["a"].classes, held["b"].classes) == ([*"xyz"], [1, 2, 0], [4, 0, 3])
+
+
+def test_the_pause_before_a_resume_is_no_cost_although_a_node_has_died(tmp_path, write):
+    starts = [(node, NodeStarted()) for node in "ab"]
+    stop = NodeStopped(reason="finished", iterations=10, rounds=1)
+    first = [*starts, ("a", PeerLost(peer="b", reason="closed")), ("a", stop)]
+    write(tmp_path / "first", first)
+    write(tmp_path / "resumed", [*first, starts[0]])
+    assert [RunHistory.of(tmp_path / name).spent_s for name in ("first", "resumed")] == [3, 3]

@@ -30,6 +30,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
 from p2pgan.record.problems import with_names
 from p2pgan.record.rundir import (
+    QUIET_S,
     GrowingLog,
     Log,
     RunDirectory,
@@ -145,11 +146,8 @@ SETTINGS: Final = (
 AT_ONCE: Final = 1000
 """The records to read before yielding to other requests, which takes a few milliseconds."""
 
-QUIET_S: Final = 300.0
-"""A run without a summary counts as over once its log is idle this long."""
-
 QUIET_ROUNDS: Final = 3
-"""It must also be idle for this many rounds: a simulation writes nothing during one."""
+"""A run is over only after this many idle rounds: a simulation writes nothing during one."""
 
 
 class WatchedRun:

@@ -8,11 +8,11 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from p2pgan.dashboard.state.watched import MARGIN, QUIET_S, Places, Playback, WatchedRun
+from p2pgan.dashboard.state.watched import MARGIN, Places, Playback, WatchedRun
 from p2pgan.errors import RecordError
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.parts import old_part
-from p2pgan.record.rundir import LAST_WORDS_S
+from p2pgan.record.rundir import LAST_WORDS_S, QUIET_S
 from p2pgan.record.schema import (
     NodeStarted,
     NodeStopped,
