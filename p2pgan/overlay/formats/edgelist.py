@@ -305,7 +305,8 @@ def _value(name: str, cell: str, notation: Notation, at: str) -> Any:
     number = notation.number(_without_unit(cell, name), at, OverlayError)
     if number is None and name in NUMERIC:
         expected = f"a number in the column `{name}`, or attributes such as `{{'latency_ms': 20}}`"
-        raise OverlayError(expected=expected, got=f"`{cell[:80]}`", at=at, hint=_LAYOUTS)
+        hint = f"write a number, or leave the cell empty. If the file has no header, {_LAYOUTS}"
+        raise OverlayError(expected=expected, got=f"`{cell[:80]}`", at=at, hint=hint)
     return {"true": True, "false": False}.get(cell.lower(), cell) if number is None else number
 
 

@@ -150,3 +150,9 @@ def test_a_matrix_must_be_symmetric_or_a_triangle(edges_in):
 
 def test_the_diagonal_of_a_matrix_is_ignored(edges_in):
     assert edges_in(",a,b,c\na,9,0,2\nb,0,0,3\nc,2,3,0") == "a-c:2 b-c:3"
+
+
+def test_a_failed_formula_below_a_header_is_told_to_be_a_number():
+    error = refused("source,target,latency_ms\na,b,5\nb,c,#DIV/0!\n")
+    assert error.at.endswith("line 3")
+    assert error.hint.startswith("write a number")
