@@ -81,6 +81,8 @@ class RunHistory:
         self._had_losses: set[str] = set()
         self._looks: set[float] = set()
         """The moments in virtual time at which all nodes were scored."""
+        self._stepped_s = 0.0
+        """When the latest score after a last step was taken."""
         self._series: defaultdict[str, list[tuple[int, float]]] = defaultdict(list)
         """The iterations and finite FIDs of each node."""
 
@@ -157,7 +159,9 @@ class RunHistory:
                 del series[1:-1:2]
         elif body.samples:
             self.diverged.add(node)
-        if body.after is None and node not in self.hostile:
+        if body.after is not None:
+            self._stepped_s = time_s
+        elif node not in self.hostile:
             self.curve.add(time_s if self.is_virtual else self.moment(node, body), node, body)
 
     def moment(self, node: str, body: Scores | schema.RoundFinished) -> float:
@@ -211,7 +215,11 @@ class RunHistory:
         is_of_all = not self.is_virtual or self.curve.last().keys() == {COORDINATOR}
         last = [*map(Score.of, self.counted().values())]
         points = self.curve.points_at(None if is_of_all else self._looks, last)
-        return points if self.is_virtual else [replace(one, time_s=None) for one in points]
+        if not self.is_virtual:
+            return [replace(one, time_s=None) for one in points]
+        # Over bad links, the last step may end long after the training.
+        ends = [replace(one, time_s=max(one.time_s or 0.0, self._stepped_s)) for one in points[-1:]]
+        return [*points[:-1], *ends]
 
     def standing(self, *, is_live: bool) -> RunStatus:
         """Returns the run's status, such as `running`, `finished` or `stopped`.

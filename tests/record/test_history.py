@@ -1,5 +1,7 @@
 """One reading of a log: which nodes count, and the verdict that every view shows."""
 
+from datetime import UTC, datetime
+
 import numpy as np
 import pytest
 
@@ -15,6 +17,7 @@ from p2pgan.record.schema import (
     Scores,
     Shard,
 )
+from p2pgan.record.writer import RecordWriter
 
 UNEVEN = {"a": Shard(images=100, classes=[100, 0]), "b": Shard(images=100, classes=[0, 100])}
 
@@ -273,3 +276,18 @@ def test_the_pause_before_a_resume_is_no_cost_although_a_node_has_died(tmp_path,
     write(tmp_path / "first", first)
     write(tmp_path / "resumed", [*first, starts[0]])
     assert [RunHistory.of(tmp_path / name).spent_s for name in ("first", "resumed")] == [3, 3]
+
+
+def test_in_virtual_time_the_curve_ends_when_the_last_step_does(tmp_path):
+    trained = Scores(round=1, iterations=10, fid=9.0, samples=50)
+    averaged = Scores(round=2, iterations=10, fid=8.0, samples=50, after="average")
+    lines = {0.0: RunStarted(config={}, versions={}, time="virtual"), 5.0: trained, 90.0: averaged}
+    now_s = [0.0]
+    with RecordWriter(
+        tmp_path / "log", "run", "a", wall=lambda: datetime.now(UTC), time_s=lambda: now_s[0]
+    ) as writer:
+        for time_s, body in lines.items():
+            now_s[0] = time_s
+            writer.write(body)
+    end = RunHistory.of(tmp_path / "log").points()[-1]
+    assert (end.time_s, end.fid.mean) == (90.0, 8.0)
