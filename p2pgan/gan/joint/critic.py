@@ -29,9 +29,9 @@ SIDE: Final = 70
 TAPS: Final = (2, 5, 8, 11)
 """The blocks whose patch tokens are compared. Of the last two, the class tokens are as well."""
 
-START: Final = 9216
-"""The critic begins when the generator's iterations times the batch reach this number. Before that
-the other losses teach more in the same time."""
+START: Final = 27_648
+"""The critic begins when the generator's iterations times the batch reach this number. A decoder
+that has not yet learned varied images would satisfy it with a few templates for each class."""
 
 SLOWDOWN: Final = 1.7
 """About how many times as long an iteration takes with the critic, on a CPU."""
