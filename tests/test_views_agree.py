@@ -6,6 +6,7 @@ import math
 import os
 import random
 import re
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -24,6 +25,7 @@ from p2pgan.text.wording import bytes_text, duration_text, figure_text
 from p2pgan.views.report.page import report
 from p2pgan.views.summary import summarise
 from tests.docs.terminal import p2pgan
+from tests.test_outcomes import FL_GAN, Group
 
 SEEDS = int(os.environ.get("VIEW_SEEDS", "6"))
 
@@ -51,14 +53,15 @@ def command_of(seed):
     return command.replace("loss=0.2", "crash=0.01") if algorithm.endswith("-gan") else command
 
 
-def assert_views_agree(run, ending):
+def assert_views_agree(run, *endings):
+    """`endings` has the last lines of a simulation. Each daemon has its own."""
     summary, watched = summarise(run), WatchedRun("run", run)
     for _ in watched.look():
         pass
     seen, outcome = glance(watched, None), summary.outcome
     source = report(run, datetime.now(UTC), {})
     page, opened = html.unescape(re.sub(r"<[^>]*>", " ", source)), open_run(run.path)
-    texts = ending, p2pgan(f"logs summary {run}").stdout, " ".join(page.split())
+    texts = *endings, p2pgan(f"logs summary {run}").stdout, " ".join(page.split())
     assert (seen.outcome, seen.iterations) == (outcome, summary.iterations)
     assert (opened.outcome, opened.summary["iterations"]) == (outcome, summary.iterations)
     assert watched.advice() == summary.advice
@@ -77,12 +80,13 @@ def assert_views_agree(run, ending):
         figures.append(figure_text(seen.fid))
     assert [(one, text[:9]) for one in figures for text in texts if one not in text] == []
     assert_playback_ends_at(summary, watched)
-    assert_curve_of_a_comparison_is_that_of(summary, run)
+    if endings:  # comparisons hold only simulations
+        assert_curve_of_a_comparison_is_that_of(summary, run)
 
 
 def assert_playback_ends_at(summary, watched):
     player, frames = Playback(watched, 0, watched.timeline.end_s / 7, 0), []
-    while not player.is_over:
+    while player.record < watched.timeline.count:
         frames.append(player.frame(len(frames) + 1))
     counts = ("sent", "received", "mixed", "discarded", "dropped")
     totals = {name: getattr(summary, name) for name in counts} | {"bytes": summary.bytes_sent}
@@ -121,6 +125,22 @@ def test_all_views_of_a_simulation_with_faults_agree(seed, tmp_path, monkeypatch
     assert 5 <= len(result.stdout.splitlines()) <= 8, result.output
     assert_views_agree(RunDirectory(tmp_path / "run"), result.stdout)
     assert_progress_is_on_the_curve(RunDirectory(tmp_path / "run"), result.stderr)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(max(2, SEEDS // 10)))
+def test_all_views_of_daemons_agree_when_one_is_killed(seed, tmp_path, monkeypatch):
+    monkeypatch.setattr("p2pgan.views.report.figures.figure_of", lambda _: None)
+    monkeypatch.setattr("p2pgan.views.report.figures.rendered", lambda *_: b"")
+    rng, has_hub = random.Random(seed), seed % 3 == 1
+    settings = {"iterations": 60, "exchange_every": 5, "score.samples": 32, "score.times": 3}
+    settings |= {"seed": seed} | (FL_GAN if has_hub else {})
+    blows = {rng.choice("012"): {"round": rng.randint(1, 12), "signal": 9}}
+    with ExitStack() as stack:
+        group = Group(stack, tmp_path, 3, settings)
+        for daemon in group.start_all([*"012", *["coordinator"] * has_hub], blows=blows):
+            daemon.wait()
+    assert_views_agree(RunDirectory(group.run))
 
 
 @pytest.mark.slow

@@ -377,7 +377,7 @@ def _points_of(run: WatchedRun) -> list[Point]:
     at_s = {scored: timeline.at_s(record) for scored, record in reversed(rows)}
     return [
         replace(one, time_s=one.time_s or at_s.get(one.iterations, timeline.end_s))
-        for one in scorings(timeline.state, is_over=not run.is_live)
+        for one in scorings(timeline.state, is_over=run.has_ended)
     ]
 
 

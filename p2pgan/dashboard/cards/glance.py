@@ -127,7 +127,7 @@ class _Look:
         self._timeline = timeline
         self.at_s = timeline.end_s if at_s is None else min(max(at_s, 0), timeline.end_s)
         self._end = end = timeline.number_at(self.at_s)
-        self._is_last = end == timeline.count and not run.is_live
+        self._is_last = end == timeline.count and run.has_ended
         self._silent_s = 0.0
         """Time since the last record of a live run."""
         if at_s is None and end and not self._is_last:

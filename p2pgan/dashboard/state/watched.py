@@ -173,14 +173,14 @@ class WatchedRun:
 
     @property
     def outcome(self) -> RunOutcome | None:
-        """How the run has ended, if it has. Ask only once its log has stopped growing."""
+        """How the run has ended, if it has. Ask only once it `has_ended`."""
         if self._outcome[0] != self.timeline.count:
             self._outcome = self.timeline.count, outcome_of(self.log, self.timeline.history)
         return self._outcome[1]
 
     def advice(self) -> list[Finding]:
         """Returns the summary's advice, with its warnings only once the run is over."""
-        if self.is_live:
+        if not self.has_ended:
             return self.whole.advice(self.timeline.verdict(self.timeline.count))
         return self.whole.summary(self.outcome and with_names(self.outcome, self.sites)).advice
 
@@ -188,6 +188,12 @@ class WatchedRun:
     def is_live(self) -> bool:
         """Whether the log may still grow."""
         return is_live(self.log, self._clock(), self.timeline.round_s)
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether its log has stopped growing, or says that every node has stopped or died."""
+        standing = self.timeline.history.standing(is_live=True)
+        return standing in ("finished", "stopped") or not self.is_live
 
     def look(self) -> Iterator[None]:
         """Reads the log's new records, pausing after every `AT_ONCE` to let other requests run.
