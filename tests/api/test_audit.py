@@ -85,6 +85,21 @@ def test_a_leak_in_a_discriminator_that_was_sent_decides_the_verdict(tmp_path, m
     assert found["outcome"] == "leak"
 
 
+@pytest.mark.slow
+def test_the_page_of_a_leak_shows_no_samples_unless_real_images_are_asked_for(
+    tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("p2pgan.api.audit._SAMPLES", 500)
+    images = patterns(np.random.default_rng(0).standard_normal((150, 25)))[:, 0]
+    np.savez("scans.npz", x_train=images[:12], x_test=images[12:])
+    quick = "--set score.samples=20 --set score.scorer=random --set site.min_patients=12"
+    done(f"train scans.npz --out run --set privacy.epsilon=1000 {quick}")
+    for page, option, pictures in (("safe.html", "", 0), ("real.html", "--show-real", 2)):
+        assert "Do not release" in done(f"audit run --out {page} {option}")
+        assert Path(page).read_text().count("data:image/png") == pictures
+
+
 @pytest.mark.usefixtures("rough_audits")
 def test_the_audit_of_an_unconditional_generator_names_no_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
