@@ -9,10 +9,8 @@ from contextlib import ExitStack
 
 import msgspec
 import pytest
-from typer.testing import CliRunner
 
 import p2pgan
-from p2pgan.cli.app import app
 from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.gan.checkpoint import about_of
@@ -21,9 +19,8 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import PeerRefused, RunOutcome
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.views.stored_outcome import outcome_of
-from tests.daemon.forked import Forked, barrier_of
 from tests.daemon.logs import bodies
-from tests.ports import free_ports
+from tests.daemon.struck import FL_GAN, Group, command, options
 from tests.sites import write_sites
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::UserWarning")]
@@ -38,7 +35,6 @@ BASE = {
     "score.samples": 32,
 }
 OWN = {"model": "mlp-digits", "size": 8, "score.scorer": "random", "site.min_patients": 1}
-FL_GAN = {"algorithm": "fl-gan", "coordinator.wait_s": 8, "coordinator.lost_after_s": 4}
 ABSURD = {"train.optimizer": "sgd", "train.learning_rate": 1e12}
 BROKEN = {"attack.kind": "sign-flip"}
 BROKEN_WORKER = {"algorithm": "fl-gan", "attack.kind": "long-steps", "attack.strength": 8.0}
@@ -97,61 +93,11 @@ SITUATIONS = {
 INCIDENTAL = {"ended_early", "counts_little", "small_share", "unsent"}
 """Remarks that depend on the pace of a run, and have no say in its status."""
 
-STRUCK = """
-import os, runpy, sys
-from p2pgan.daemon.log import Log
-write = Log.__call__
-def strike(log, record):
-    write(log, record)
-    if record.kind == "round_finished" and record.body.round == {round}:
-        log.settle()
-        os.kill(os.getpid(), {signal})
-Log.__call__ = strike
-runpy.run_module("p2pgan", run_name="__main__")
-"""
-
-
-def options(settings):
-    return [word for key, value in settings.items() for word in ("--set", f"{key}={value}")]
-
 
 def config_file(settings, folder):
     path = folder / "settings.toml"
     path.write_text("".join(f"{key} = {json.dumps(settings[key])}\n" for key in settings))
     return path
-
-
-def command(*words):
-    result = CliRunner().invoke(app, [*map(str, words)], catch_exceptions=False)
-    return result.exit_code, result.output
-
-
-class Group:
-    """Daemons on loopback that share a run directory."""
-
-    def __init__(self, stack, folder, nodes, settings, sites=None):
-        self._stack, self.run, self._sites = stack, folder / "run", sites
-        self._has_hub = settings.get("algorithm") == "fl-gan"
-        ports = free_ports(nodes + self._has_hub)
-        hosts, overlay = ",".join(f"127.0.0.1:{port}" for port in ports), folder / "overlay.json"
-        hub = ["--hub"] * self._has_hub
-        command("overlay", "new", "complete", *hub, "--hosts", hosts, "--out", overlay)
-        waits = {"daemon.wait_s": 120, "daemon.final_wait_s": 3}
-        self.overlay, self.settings = overlay, waits | settings
-        self._words = ["--overlay", overlay, "--run", "main", *options(self.settings)]
-
-    def start(self, node, *more, struck=None, out=None, barrier=None):
-        words = ["node", "start", "--id", node, "--out", out or self.run, *self._words, *more]
-        if self._sites:
-            is_hub = node == "coordinator"
-            words += ["--dataset", "own"] if is_hub else ["--data", self._sites / node]
-        program = ("-c", STRUCK.format(**struck)) if struck else ("-m", "p2pgan")
-        return self._stack.enter_context(Forked(*program, *words, barrier=barrier))
-
-    def start_all(self, nodes, *more, blows=None):
-        """Their waits begin together, so a short one never misses a node that is slow to start."""
-        barrier, blows = barrier_of(len(nodes)), blows or {}
-        return [self.start(node, *more, struck=blows.get(node), barrier=barrier) for node in nodes]
 
 
 def waits_for_the_absent(situation, meeting_s):

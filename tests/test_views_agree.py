@@ -24,8 +24,8 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.text.wording import bytes_text, duration_text, figure_text
 from p2pgan.views.report.page import report
 from p2pgan.views.summary import summarise
+from tests.daemon.struck import FL_GAN, Group
 from tests.docs.terminal import p2pgan
-from tests.test_outcomes import FL_GAN, Group
 
 SEEDS = int(os.environ.get("VIEW_SEEDS", "6"))
 
