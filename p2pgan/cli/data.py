@@ -15,6 +15,7 @@ from p2pgan.cli.options import (
     RUN_OPTIONS,
     ForceOption,
     JsonOption,
+    SizeOption,
     images_path,
     values_of,
     with_sources,
@@ -47,12 +48,7 @@ def check(
         typer.Argument(metavar="[PATH]...", parser=images_path, help="Those of further sites."),
     ] = None,
     *,
-    size: Annotated[
-        int | None,
-        typer.Option(
-            metavar="PIXELS", help="Image side length.  [default: that of your images, up to 128]"
-        ),
-    ] = None,
+    size: SizeOption = None,
     out: Annotated[
         Path | None,
         typer.Option(help="Where to save the sample picture.  [default: contact-sheet.png]"),

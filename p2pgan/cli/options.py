@@ -240,6 +240,12 @@ DataOption = Annotated[
 JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
 ForceOption = Annotated[bool, typer.Option("--force", help="Replace existing files.")]
 PicturesOption = Annotated[bool, typer.Option(help="Draw samples, score curves and the overlay.")]
+SizeOption = Annotated[
+    int | None,
+    typer.Option(
+        metavar="PIXELS", help="Image side length.  [default: that of your images, up to 128]"
+    ),
+]
 NewRunOption = Annotated[
     Path | None, typer.Option(help="Run directory, new or empty.  [default: a new one in runs/]")
 ]

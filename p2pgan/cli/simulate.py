@@ -19,6 +19,7 @@ from p2pgan.cli.options import (
     JsonOption,
     NewRunOption,
     PicturesOption,
+    SizeOption,
     TrackOption,
     images_path,
     with_sources,
@@ -270,12 +271,7 @@ def train(
         int | None,
         typer.Option("--iterations", "-i", help="Steps per site, instead of --minutes."),
     ] = None,
-    size: Annotated[
-        int | None,
-        typer.Option(
-            metavar="PIXELS", help="Image side length.  [default: that of your images, up to 128]"
-        ),
-    ] = None,
+    size: SizeOption = None,
     out: NewRunOption = None,
     resume: Annotated[
         Path | None, run_option("Resume a stopped run (alone: the latest); --minutes extends it.")
