@@ -219,7 +219,7 @@ def test_values_of_a_key(text, key, values):
             ["--vary", "images=9", "--vary", "images=8"],
             "at --vary images",
         ),
-        (["chapter45"], "did you mean `chapter"),
+        (["md-gan-mnit"], "did you mean `md-gan-mnist"),
         (["--partition", "by-class:11"], "K from 1 to 10"),
         (["--dataset", "mnist"], "p2pgan data download mnist"),
     ],

@@ -17,9 +17,9 @@ def test_the_list_has_every_recipe_and_its_size(capsys):
     print_recipes(as_json=False)
     lines = capsys.readouterr().out.splitlines()
     assert [line.partition(":")[0] for line in lines[::2]] == names()
-    assert lines[2 * names().index("chapter4") + 1].endswith(
-        "20,000 iterations; 10 nodes in `p2pgan simulate chapter4`; "
-        "39 runs of 1, 2, 10, 100 nodes in `p2pgan compare chapter4`"
+    assert lines[2 * names().index("gossip-scaling") + 1].endswith(
+        "20,000 iterations; 10 nodes in `p2pgan simulate gossip-scaling`; "
+        "39 runs of 1, 2, 10, 100 nodes in `p2pgan compare gossip-scaling`"
     )
 
 
@@ -28,13 +28,13 @@ def test_json_is_one_document(capsys):
     document = json.loads(capsys.readouterr().out)
     assert [about["name"] for about in document] == names()
     by_name = {about["name"]: about for about in document}
-    assert by_name["chapter4"]["model"] == "cnn-mnist-ch4"
-    assert by_name["chapter4"]["simulated_nodes"] == 10
+    assert by_name["gossip-scaling"]["model"] == "cnn-mnist-ch4"
+    assert by_name["gossip-scaling"]["simulated_nodes"] == 10
     assert by_name["attacks"]["simulated_nodes"] == 20
 
 
 def test_every_other_source_is_above_a_recipe():
-    layers = recipe_layers("chapter4")
+    layers = recipe_layers("gossip-scaling")
     assert Sources({}).config(*layers).iterations == 20_000
     assert Sources({"iterations": 5}).config(*layers).iterations == 5
     period = Sources({}, environment={"P2PGAN_EXCHANGE_EPOCHS": "2"}).config(*layers)

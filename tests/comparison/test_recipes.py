@@ -9,11 +9,11 @@ from p2pgan.gan.models import model
 
 PROMISED = {
     "quickstart",
-    *("chapter4", "chapter4-small", "chapter4-by-class"),
-    *("chapter4-digits", "chapter4-small-digits", "chapter4-by-class-digits"),
-    *("chapter5", "chapter5-small", "chapter5-digits", "chapter5-colour"),
-    *("chapter5-moves", "chapter5-places", "chapter5-faults", "chapter5-late"),
-    *("chapter5-load", "chapter5-celeba", "chapter5-cifar10", "chapter5-cifar10-small"),
+    *("gossip-scaling", "gossip-scaling-small", "gossip-by-class"),
+    *("gossip-scaling-digits", "gossip-scaling-small-digits", "gossip-by-class-digits"),
+    *("md-gan-mnist", "md-gan-mnist-small", "md-gan-digits", "md-gan-colour"),
+    *("md-gan-moves", "md-gan-places", "md-gan-faults", "md-gan-late"),
+    *("md-gan-load", "md-gan-celeba", "md-gan-cifar10", "md-gan-cifar10-small"),
     "attacks",
     *("non-iid-digits", "non-iid-mnist", "non-iid-colour", "non-iid-shapes"),
 }
@@ -37,7 +37,7 @@ def test_it_says_what_it_is_and_how_large(name):
 
 def test_chapter_4_is_of_full_size():
     """Section 4.2 of the thesis."""
-    found = recipe("chapter4")
+    found = recipe("gossip-scaling")
     assert (found.config.dataset, found.config.model) == ("mnist", "cnn-mnist-ch4")
     assert (found.config.iterations, found.config.exchange_every) == (20_000, 200)
     assert (found.grid.nodes, len(found.grid.seeds)) == ((1, 2, 10, 100), 3)
@@ -45,7 +45,7 @@ def test_chapter_4_is_of_full_size():
 
 def test_chapter_5_is_of_full_size():
     """Section 5.3.1 of the thesis, but for k = n, which it leaves out as well."""
-    found = recipe("chapter5")
+    found = recipe("md-gan-mnist")
     assert (found.config.dataset, found.config.model) == ("mnist", "mlp-mnist")
     assert (found.config.iterations, found.config.exchange_epochs) == (50_000, 1)
     assert found.config.train.conditional
@@ -54,13 +54,13 @@ def test_chapter_5_is_of_full_size():
 
 def test_all_workers_but_the_last_are_lost_on_time():
     """Figure 5.6: one every `I / n` iterations."""
-    found = recipe("chapter5-faults")
+    found = recipe("md-gan-faults")
     n = found.config.md.discriminators
     assert n is not None
     assert found.grid.vary["coordinator.lose_every"] == (0, found.config.iterations // n)
 
 
-@pytest.mark.parametrize("name", ["chapter4", "chapter4-small", "chapter4-by-class"])
+@pytest.mark.parametrize("name", ["gossip-scaling", "gossip-scaling-small", "gossip-by-class"])
 def test_its_twin_needs_no_download(name):
     ours, twin = recipe(name), recipe(f"{name}-digits")
     assert twin.config.dataset == "digits"
@@ -103,7 +103,7 @@ def test_a_file_that_is_no_recipe_is_refused(tmp_path, text):
 
 def test_on_celeba_each_competitor_has_its_own_settings():
     """Those of the thesis's figure 5.7."""
-    found = recipe("chapter5-celeba")
+    found = recipe("md-gan-celeba")
     told = {
         c.algorithm: (c.batch_size, t.learning_rate_g, t.learning_rate_d, t.beta1, t.beta2)
         for c, t in ((one.config, one.config.train) for one in plan(found.config, found.grid))
