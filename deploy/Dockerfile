@@ -7,7 +7,7 @@
 FROM python:3.11-slim
 
 WORKDIR /src
-COPY pyproject.toml README.md CHANGELOG.md SECURITY.md LICENSE ./
+COPY pyproject.toml README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE ./
 COPY constraints constraints
 COPY p2pgan p2pgan
 COPY topologies topologies

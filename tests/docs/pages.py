@@ -3,11 +3,16 @@
 import hashlib
 import re
 import shlex
+import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 OTHER_GUIDES = [ROOT / "README.md", ROOT / "docs/methods/algorithms.md"]
 GUIDES = {page.stem: page for page in [*OTHER_GUIDES, *sorted(ROOT.glob("docs/guides/*.md"))]}
+
+_BUILD = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["hatch"]["build"]
+BESIDE_THE_PACKAGE = [*_BUILD["targets"]["wheel"]["force-include"]]
+"""The files and folders of the repository that a wheel includes."""
 
 FENCE = re.compile(r"^```([^\n]*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 INDENTED = re.compile(r"(?:^ {4}\S.*\n?)+", re.MULTILINE)

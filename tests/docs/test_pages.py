@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from p2pgan.record.rundir import RunDirectory
-from tests.docs.pages import ROOT, anchors, commands, links
+from tests.docs.pages import BESIDE_THE_PACKAGE, ROOT, anchors, commands, links
 from tests.docs.parsing import ROOT_COMMAND, parse
 
 MANUAL = sorted(ROOT.glob("docs/**/*.md"))
@@ -73,6 +73,17 @@ def test_the_reader_of_pages_finds_what_it_should():
 def test_links_lead_somewhere(page):
     assert [path for path, _ in links(page) if not path.exists()] == []
     assert [(path, name) for path, name in links(page) if name and name not in anchors(path)] == []
+
+
+def test_a_wheel_has_all_that_its_pages_link_to():
+    included = [ROOT.resolve() / name for name in BESIDE_THE_PACKAGE]
+
+    def is_included(path):
+        return any(path.resolve().is_relative_to(one) for one in included)
+
+    targets = {path for page in filter(is_included, PAGES) for path, _ in links(page)}
+    assert targets
+    assert [path for path in targets if not is_included(path)] == []
 
 
 def test_the_table_of_contents_links_to_every_page():

@@ -20,6 +20,7 @@ from p2pgan.daemon.network.keys import Keyring, create
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Problem, RunOutcome, encode
+from tests.docs.pages import BESIDE_THE_PACKAGE
 from tests.docs.parsing import parse
 
 ROOT = Path(__file__).parents[2]
@@ -284,8 +285,7 @@ def test_the_image_has_what_it_needs_and_asks_what_a_node_answers():
     text = (DEPLOY / "Dockerfile").read_text()
     copied = [line.split()[1:-1] for line in text.splitlines() if line.startswith("COPY ")]
     assert all((ROOT / path).exists() for paths in copied for path in paths)
-    project = (ROOT / "pyproject.toml").read_text()
-    assert '"topologies" = ' in project
+    assert set(BESIDE_THE_PACKAGE) <= {path for paths in copied for path in paths}
     assert f"http://127.0.0.1:{HEALTH}/healthz" in text
     assert f"EXPOSE {PEERS} {HEALTH}" in text
     assert f'ENTRYPOINT ["{STARTS}"]' in text
