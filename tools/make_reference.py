@@ -205,8 +205,9 @@ def commands_page() -> str:
     shared = _shared([p for c in found.values() for p in _shown(c) if _line(p) not in run_lines])
     lines = [COMMANDS_HEAD, "## Run options\n"]
     options = ", ".join(_name(p) for p in of_runs if p.name in RUN_OPTIONS)
+    renamed = "`--from` sets `start_from`, and `--labels` sets `site.labels`."
     lines += [
-        f"- {options}: the [settings](configuration.md#top-level) of these names.",
+        f"- {options}: the [settings](configuration.md#top-level) of these names. {renamed}",
         *run_lines[len(RUN_OPTIONS) :],
         "\n## Algorithms\n",
         *_table(["name", "what nodes do"], ((f"`{name}`", line) for name, line in ABOUT.items())),
@@ -215,15 +216,14 @@ def commands_page() -> str:
     ]
     for name, command in found.items():
         own_lines = {_line(parameter): parameter for parameter in _shown(command)}
-        takes = []
-        if run_lines[-1] in own_lines:
-            takes = [_name(p) for p in of_runs if own_lines.pop(_line(p), None) is not None]
-            if len(takes) == len(of_runs):
-                takes = ["the run options"]
-        common = [line for line in own_lines if line in shared]
-        takes += [_name(own_lines.pop(line)) for line in common]
         about = " ".join(command.help.partition("Example:")[0].split())
-        lines += [f"\n## `{name}`\n", about + (f" Takes {', '.join(takes)}." if takes else "")]
+        if run_lines[-1] in own_lines:
+            taken = [_name(p) for p in of_runs if own_lines.pop(_line(p), None) is not None]
+            is_all = len(taken) == len(of_runs)
+            about += " Takes the run options." if is_all else f" Run options: {', '.join(taken)}."
+        if common := [_name(own_lines.pop(line)) for line in [*own_lines] if line in shared]:
+            about += f" Shared options: {', '.join(common)}."
+        lines += [f"\n## `{name}`\n", about]
         if own_lines:
             lines += ["", *own_lines]
     return "\n".join([*lines, "", GENERATED, ""])

@@ -436,8 +436,9 @@ class RobustSettings(TypedDict, total=False):
     forward passes per network.
     """
     guard: bool
-    """Paired nodes limit how far a partner can move their networks, and name
-    and leave out one that is out of line again and again. A coordinator only names it."""
+    """In `gossip`, nodes name and leave out a sender that is out of line again and again, and
+    paired nodes also limit how far a partner can move their networks. Coordinators and published
+    algorithms, such as `gosgd`, only name it."""
 
 
 class PrivacySettings(TypedDict, total=False):
@@ -780,7 +781,7 @@ class Settings(TypedDict, total=False):
     exchange_every: int | None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
     `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). With `minutes`, paired daemons
-    make fewer on slow machines, and up to four times as many on slow links."""
+    make fewer on slow machines, and up to eight times as many on slow links."""
     exchange_epochs: float | None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: int | None

@@ -273,9 +273,7 @@ def train(
     ] = None,
     size: SizeOption = None,
     out: NewRunOption = None,
-    resume: Annotated[
-        Path | None, run_option("Resume a stopped run (alone: the latest); --minutes extends it.")
-    ] = None,
+    resume: ResumeOption = None,
     json: JsonOption = False,
     track: TrackOption = None,
 ) -> None:

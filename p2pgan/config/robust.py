@@ -104,8 +104,9 @@ class RobustConfig(Table, frozen=True, kw_only=True):
     forward passes per network.
     """
     guard: Annotated[bool, IF_SET] = True
-    """Paired nodes limit how far a partner can move their networks, and name
-    and leave out one that is out of line again and again. A coordinator only names it."""
+    """In `gossip`, nodes name and leave out a sender that is out of line again and again, and
+    paired nodes also limit how far a partner can move their networks. Coordinators and published
+    algorithms, such as `gosgd`, only name it."""
 
     def _check(self) -> None:
         rule_text(self.generator, "robust.generator")

@@ -46,7 +46,7 @@ class Loss:
     and `discriminator` maps M images to M logits. The images belong to several nodes, so do not
     reorder them."""
     name: str = ""
-    """The label in logs, tables and figures. It defaults to the variable's name in its file."""
+    """A label like `Algorithm.name`. It defaults to the variable's name in its file."""
 
 
 DIVERGED_LOGIT: Final = 1e9

@@ -121,7 +121,8 @@ class Algorithm:
     exchange_every: int | None = None
     """The iterations per round, unless the run's settings give them; `None`: as in `gossip`."""
     name: str = ""
-    """The label in logs, tables and figures. It defaults to the variable's or a function's name."""
+    """The label in a comparison's tables and figures, where `Ours (v2)` becomes `Ours_v2`. Logs and
+    folders have `own-LABEL-DIGEST`. It defaults to the variable's or a function's name."""
 
 
 @dataclass(frozen=True)
@@ -148,4 +149,4 @@ class Rule:
     """The fewest vectors that the rule is called with. With fewer, a gossiping node keeps its own
     vector, and a coordinator takes the geometric median."""
     name: str = ""
-    """The label in logs, tables and figures, with the same default as `Algorithm.name`."""
+    """A label like `Algorithm.name`, with the same default."""
