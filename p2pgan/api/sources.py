@@ -5,7 +5,8 @@ file, the environment, options, `--set`, and arguments in Python.
 """
 
 import functools
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,7 +16,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import typed_value, variable_value
 from p2pgan.config.toml import RUN_TABLE, config_from, flat, merge, nested, read_tables
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.errors import ConfigError, DataError, unknown_name
+from p2pgan.errors import OPTION_KEYS, ConfigError, DataError, P2PGanError, unknown_name
 from p2pgan.plan.own_code.loading import admitted
 from p2pgan.stored.settings import for_new_run
 from p2pgan.text.notes import note
@@ -122,6 +123,26 @@ class Sources:
             message = f"image paths and `dataset={named[-1]}` cannot both be given"
             raise ConfigError(message=message, at="dataset", hint=hint)
         return self.with_options(dataset=dataset)
+
+    @contextmanager
+    def placing_errors(self) -> Iterator[None]:
+        """Places an error at the file or variable that has a setting, if its option was not typed.
+
+        The code that uses a setting does not know its source, and so names the option.
+        """
+        try:
+            yield
+        except P2PGanError as error:
+            key = OPTION_KEYS.get(error.at, "")
+            if key not in self.options or self.options[key] is not None:
+                raise
+            if key in _assigned_tables(self.assignments):
+                raise
+            if key in _environment_tables(self.environment):
+                error.at = f"environment: {key}"
+            elif self.file is not None and key in read_tables(self.file):
+                error.at = f"{self.file}: {key}"
+            raise
 
     def unread(self, config: RunConfig, clock: "Clock | None" = None) -> str:
         """Returns a line that names the given settings that have no effect; empty if none.

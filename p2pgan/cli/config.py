@@ -74,6 +74,9 @@ def config(
     forms = {"`--toml`": toml, "`--json`": as_json, "`--meanings`": meanings}
     if len(chosen := [form for form, is_chosen in forms.items() if is_chosen]) > 1:
         raise ConfigError(message=f"{' and '.join(chosen)} cannot be combined", at="p2pgan config")
+    if clock and command not in (None, _Command.simulate, _Command.compare):
+        message = f"`p2pgan {command}` takes no `--clock`; only `simulate` and `compare` do"
+        raise ConfigError(message=message, at="--clock", hint="leave out `--clock` or `--for`")
     shown = described_settings() if word is None else _matching(word)
     changed, reasons = _of_new_run(
         sources, data or [], command or _Command.simulate, clock or "lockstep"

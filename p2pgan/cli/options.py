@@ -294,7 +294,9 @@ def _with_sources(options: Mapping[str, Any], command: Callable[..., None]) -> C
             is_here = absolute(labels).is_file()  # else it is looked for among each site's images
             given["site"] = {"labels": str(absolute(labels)) if is_here else labels}
         file, assigned = arguments.pop("config"), arguments.pop("set")
-        command(Sources(given, file, assigned or [], os.environ), **arguments)
+        sources = Sources(given, file, assigned or [], os.environ)
+        with sources.placing_errors():
+            command(sources, **arguments)
 
     shared = [
         inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=annotation)

@@ -61,3 +61,20 @@ def test_greek_letters_pass_a_narrow_encoding(monkeypatch, word, written):
     with pytest.raises(SystemExit, match="0"):
         main()
     assert written in out.buffer.getvalue()
+
+
+@pytest.mark.parametrize("command", ["train", "up", "node"])
+def test_a_clock_is_refused_for_a_command_that_takes_none(command):
+    assert config("--for", command, "--clock", "virtual").exception.at == "--clock"
+
+
+@pytest.mark.parametrize("key", ["algorithm", "model", "dataset", "partition", "overlay"])
+def test_an_unknown_name_is_placed_where_it_was_given(key, tmp_path):
+    def place(*words, **variables):
+        words = ["simulate", "--out", str(tmp_path / "run"), *words]
+        return CliRunner().invoke(app, words, env=variables).exception.at
+
+    (file := tmp_path / "my.toml").write_text(f'{key} = "nonsense"')
+    assert place("--config", str(file)) == f"{file}: {key}"
+    assert place(**{f"P2PGAN_{key.upper()}": "nonsense"}) == f"environment: {key}"
+    assert place("--config", str(file), f"--{key}", "nonsense") == f"--{key}"
