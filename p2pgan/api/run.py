@@ -51,7 +51,7 @@ from p2pgan.results.personal import personalise
 from p2pgan.text.wording import count_text, names_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
-from p2pgan.views.exports import tables
+from p2pgan.views.exports import rows
 from p2pgan.views.site_names import site_names
 from p2pgan.views.stored_outcome import outcome_of
 from p2pgan.views.summary import summarise
@@ -166,7 +166,7 @@ class Run:
         >>> [(row["node"], row["round"]) for row in run.events("round_finished")][:2]
         [('0', 1), ('1', 1)]
         """
-        return tables.events(self._saved.directory, kinds)
+        return rows.events(self._saved.directory, kinds)
 
     @property
     def transfers(self) -> list[dict[str, Any]]:
@@ -176,7 +176,7 @@ class Run:
         `weight` and `staleness_rounds`. Its `outcome` is `mixed`, `judged`, `received`, `dropped`
         with a `reason`, or `sent` if no more is known. MD-GAN's batches and feedback have no rows.
         """
-        return tables.transfers(self._saved.directory)
+        return rows.transfers(self._saved.directory)
 
     def graph(self, start_s: float = 0.0, end_s: float = math.inf) -> TrafficGraph:
         """Returns the exchanges that arrived from `start_s` until before `end_s`, for networkx.
@@ -187,7 +187,7 @@ class Run:
         for name, value in (("start_s", start_s), ("end_s", end_s)):
             check(isinstance(plain(name, value), int | float), name, "a number of seconds", value)
         check(start_s <= end_s, "end_s", f"`start_s` ({start_s:g}) or more", end_s)
-        return tables.exchanges(self._saved.directory, start_s, end_s)
+        return rows.exchanges(self._saved.directory, start_s, end_s)
 
     @property
     def overlay(self) -> Topology:
@@ -524,8 +524,8 @@ class Run:
         with self._real(None) as own:
             seed = self._saved.config.seed
             if shown and (sampler := sampler_for_figure(self._saved, shown, seed, own)):
-                rows = np.split(sampler.images(PLOTTED_SAMPLES * len(shown)), len(shown))
-                images = dict(zip(shown, rows, strict=True))
+                parts = np.split(sampler.images(PLOTTED_SAMPLES * len(shown)), len(shown))
+                images = dict(zip(shown, parts, strict=True))
         return run_figure(summarise(self._saved.directory), images)
 
     def export(
