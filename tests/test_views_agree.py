@@ -19,13 +19,24 @@ from p2pgan.dashboard.state.watched import Playback, WatchedRun
 from p2pgan.record.history import RunHistory
 from p2pgan.record.problems import traffic_text
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import NodeStarted, RoundFinished
+from p2pgan.record.schema import (
+    NodeStarted,
+    NodeStopped,
+    PeerLost,
+    PeerSuspected,
+    Problem,
+    RoundFinished,
+    RunOutcome,
+)
 from p2pgan.record.writer import RecordWriter
+from p2pgan.system.locks import alone_in
 from p2pgan.text.wording import bytes_text, duration_text, figure_text
 from p2pgan.views.report.page import report
-from p2pgan.views.summary import summarise
+from p2pgan.views.summary import RunState, summarise
+from p2pgan.views.terminal.overview import summary_text
 from tests.daemon.struck import FL_GAN, Group
 from tests.docs.terminal import p2pgan
+from tests.system.dying import die_in
 
 SEEDS = int(os.environ.get("VIEW_SEEDS", "6"))
 
@@ -186,3 +197,65 @@ def test_no_view_takes_a_resumed_run_for_its_earlier_result(idle_s, standing, tm
         pass
     assert summarise(run).verdict.standing == glance(watched, None).standing == standing
     assert (opened.summary["iterations"], opened.interrupted) == (40, False)
+
+
+def daemons_of(folder, records, idle_s=0):
+    """Returns a run whose daemons have written these bodies, by node, so long ago."""
+    run = RunDirectory(folder / "run")
+    run.path.mkdir(exist_ok=True)
+    run.run_toml.write_text("nodes = 2\niterations = 60\n")
+    clocks = {"wall": lambda: datetime.now(UTC) - timedelta(seconds=idle_s), "time_s": lambda: 0.0}
+    for node, bodies in records.items():
+        with RecordWriter(run.node_events(node), "run", node, **clocks) as writer:
+            for body in (NodeStarted(), *bodies):
+                writer.write(body)
+    return run
+
+
+@pytest.mark.parametrize(
+    ("lock", "idle_s", "standing"),
+    [
+        ("held", 400, "running"),
+        ("abandoned", 0, "silent"),
+        ("none", 0, "running"),
+        ("none", 400, "silent"),
+    ],
+)
+def test_all_views_tell_alike_whether_daemons_run_and_how_far(lock, idle_s, standing, tmp_path):
+    made = {"0": 40, "1": 20}
+    rounds = {node: [RoundFinished(round=n // 20, iterations=n)] for node, n in made.items()}
+    run = daemons_of(tmp_path, rounds, idle_s)
+    with ExitStack() as stack:
+        if lock == "held":
+            stack.enter_context(alone_in(run.node_events("0").parent, RuntimeError))
+        for node in made if lock == "abandoned" else ():
+            die_in(run.node_events(node).parent)
+        list((watched := WatchedRun("run", run)).look())
+        seen, summary = glance(watched, None), summarise(run)
+        (row,) = Overview(Catalog([run.path])).everything()["runs"]
+        (listed,) = json.loads(p2pgan(f"runs {tmp_path} --json").stdout)
+    assert seen.standing == summary.standing == row.state == standing
+    assert listed["state"] == {"silent": "killed"}.get(standing, standing)
+    assert seen.iterations == summary.iterations == row.iterations == listed["iterations"] == 40
+
+
+def test_the_dashboard_follows_a_log_whose_writer_has_a_slow_clock(tmp_path):
+    watched = WatchedRun("run", daemons_of(tmp_path, {"0": []}, idle_s=3600))
+    list(watched.look())
+    assert not watched.is_live
+    daemons_of(tmp_path, {"1": []}, idle_s=3600)
+    list(watched.look())
+    assert watched.is_live
+
+
+def test_a_death_gets_one_warning(tmp_path):
+    stop = NodeStopped(reason="finished", iterations=60, rounds=3)
+    loss = [PeerSuspected(peer="1"), PeerLost(peer="1", reason="silent"), stop]
+    state = RunState.read(daemons_of(tmp_path, {"1": [], "0": loss}))
+    codes = ("died", "left_early", "process_failed")
+    problems = [Problem(code=code, nodes=["1"]) for code in codes]
+    sites = {"confirmed": ["0"], "sites": ["0"], "missing": ["1"]}
+    outcome = RunOutcome(state="failed", status=1, iterations=60, problems=problems, **sites)
+    lines = summary_text(state.summary(outcome)).splitlines()
+    told = [line for line in lines if line.startswith(("warning", "suspected", "missed"))]
+    assert told == ["warning: the process of `1` failed; `--restart on-failure` restarts it"]

@@ -103,14 +103,13 @@ def _has_only_logs(run: "RunDirectory") -> bool:
 
 def _logged_facts(run: "RunDirectory") -> dict[str, Any]:
     """Returns the state, progress and score of daemons, as `logs summary` finds them."""
-    from p2pgan.daemon.earlier import is_locked
     from p2pgan.views.stored_outcome import outcome_of
     from p2pgan.views.summary import read_summary
 
     summary, history = read_summary(run)
-    is_live = any(is_locked(run, node) for node in history.seen)
+    verdict = summary.verdict
+    is_live = verdict.standing == "running"
     outcome = None if is_live else outcome_of(run, history)
-    verdict = history.verdict(is_live=is_live)
     score = metrics_of(summary.scorer)["fid"].title.lower()
     return {
         **(_outcome_facts(outcome) if outcome else {"state": "running" if is_live else "killed"}),

@@ -21,10 +21,10 @@ from p2pgan.comparison.directory import RUNS, ComparisonDirectory, search
 from p2pgan.comparison.read import Group, is_pool, read, with_pools
 from p2pgan.config.scorers import networks_of, scorer_of
 from p2pgan.dashboard.cards.glance import Glance, glance
-from p2pgan.dashboard.state.watched import Stamp, WatchedRun, edition_of, is_live, stamp_of
+from p2pgan.dashboard.state.watched import Stamp, WatchedRun, edition_of, stamp_of
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import natural
-from p2pgan.record.rundir import Log, RunDirectory, event_files, is_summed_up, open_log
+from p2pgan.record.rundir import Log, RunDirectory, event_files, is_live, is_summed_up, open_log
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import RunVerdict
 from p2pgan.text.wording import count_text

@@ -139,6 +139,20 @@ def worded(problems: Iterable[Problem]) -> list[Problem]:
     return sorted(once.values(), key=lambda one: order.get(one.code, len(order)))
 
 
+_LOSSES: Final = ("process_failed", "left_early", "died", "counts_little")
+"""The problems that one death can cause, the gravest first."""
+
+
+def told_once(problems: Iterable[Problem]) -> list[Problem]:
+    """Returns the `worded` problems for a reader: of those of one lost node, only the gravest."""
+    told, lost = [], set[str]()
+    for one in worded(problems):
+        if one.code not in _LOSSES or not lost.issuperset(one.nodes):
+            told.append(one)
+        lost.update(one.nodes if one.code in _LOSSES else ())
+    return told
+
+
 def _subject(nodes: set[str], kind: Kind) -> str:
     """Names nodes. A number at the start of a sentence would read as a count."""
     is_count = kind.text.startswith("{}") and any(node.isdecimal() for node in nodes)

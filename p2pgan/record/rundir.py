@@ -20,6 +20,7 @@ RUN/.lock, RUN/nodes/<id>/.lock         locked while a simulation or a daemon ru
 RUN/pictures/                           samples and curves
 """
 
+import math
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain
 from pathlib import Path
@@ -36,6 +37,7 @@ from p2pgan.record import reader
 from p2pgan.record.order import Gulps, LogMerger
 from p2pgan.record.parts import is_there
 from p2pgan.record.schema import Record, encode
+from p2pgan.system.locks import is_abandoned, is_in_use
 from p2pgan.text.decoding import decode
 from p2pgan.text.escaping import shell_word
 
@@ -353,8 +355,26 @@ def is_summed_up(log: Log) -> bool:
     return last_written_s(log) <= log.summary.stat().st_mtime + LAST_WORDS_S
 
 
-QUIET_S: Final = 300.0
-"""A run that is not summed up counts as over once its log is idle this long."""
+QUIET_S, _QUIET_ROUNDS = 300.0, 3
+"""Where no lock tells, a run is over once its log is idle for both this time and so many rounds."""
+
+
+def is_live(log: Log, now_s: float, recorded_s: float = math.inf, round_s: float = 0.0) -> bool:
+    """Returns whether a run's log may still grow at the Unix time `now_s`.
+
+    Its writers' locks tell that at once. Logs that were fetched or copied go by their age.
+
+    Args:
+        recorded_s: the time of the latest record, since copying makes a file look recent.
+        round_s: how long a round takes.
+    """
+    if is_summed_up(log):
+        return False
+    folders = [file.parent for file in log.event_files()] if isinstance(log, RunDirectory) else []
+    if any(map(is_in_use, folders)):
+        return True
+    idle_s = now_s - min(last_written_s(log), recorded_s)
+    return idle_s < max(QUIET_S, _QUIET_ROUNDS * round_s) and not any(map(is_abandoned, folders))
 
 
 def last_written_s(log: Log) -> float:

@@ -6,6 +6,7 @@ taken for one, and under Windows it locks a file's first byte, which keeps other
 
 import errno
 import os
+import platform
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -85,6 +86,22 @@ def is_in_use(folder: Path) -> bool:
     return is_held(folder / LOCK_FILE) or is_held(folder)
 
 
+def is_abandoned(folder: Path) -> bool:
+    """Returns whether a process of this host has died inside `alone_in` for this folder.
+
+    It is `False` for a copy of such a folder, and on a file system without locks.
+    """
+    path = folder / LOCK_FILE
+    with suppress(OSError):
+        return path.read_bytes() == _mark(path) and not is_in_use(folder)
+    return False
+
+
+def _mark(path: Path) -> bytes:
+    """Returns what a holder writes into its lock file. It fits no other file, and no other host."""
+    return f"{platform.node()!a} {path.stat().st_ino}".encode()
+
+
 @contextmanager
 def alone_in(folder: Path, refusal: Callable[[], Exception]) -> Iterator[None]:
     """Keeps other processes from using a folder, or raises `refusal()` if one is using it.
@@ -121,6 +138,9 @@ def _hold_file(folder: Path, stack: ExitStack) -> bool:
             # The previous holder may have removed the file since we opened it.
             if not path.exists() or not os.path.samestat(os.fstat(descriptor), path.stat()):
                 continue
+            with suppress(OSError):  # the disk may be full
+                os.ftruncate(descriptor, 0)
+                os.write(descriptor, _mark(path))
             if sys.platform == "win32":  # it removes only a file that nobody has open
                 stack.callback(_remove, path)
             else:

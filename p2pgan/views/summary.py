@@ -1,5 +1,7 @@
 """The one reading of a log that all views share, and the summary that it gives."""
 
+import math
+import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -15,8 +17,8 @@ from p2pgan.files import natural
 from p2pgan.record import schema
 from p2pgan.record.history import RunHistory, figure_in
 from p2pgan.record.order import RecordClock
-from p2pgan.record.problems import worded
-from p2pgan.record.rundir import QUIET_S, Log, RunDirectory, is_summed_up, skimmed_gulps
+from p2pgan.record.problems import told_once, worded
+from p2pgan.record.rundir import Log, RunDirectory, is_live, skimmed_gulps
 from p2pgan.record.schema import UNRECORDED, VECTORS, Record, RunOutcome, Tally
 from p2pgan.record.scores import (
     OfAll,
@@ -288,6 +290,9 @@ class RunState:
         self.other_bytes = 0
         """The payload of the messages that are only counted, such as images and feedback."""
         self._rounds: dict[str, schema.RoundFinished] = {}
+        self._round_ends: dict[str, datetime] = {}
+        self._round_s = 0.0
+        """The real time of the latest round."""
         self._busy_s: defaultdict[str, float] = defaultdict(float)
         self._stopped: dict[str, schema.NodeStopped] = {}
         self.quality: dict[str, schema.Quality] = {}
@@ -346,6 +351,8 @@ class RunState:
         kind, node, body = record.kind, record.node, cast("Any", record.body)
         if kind == "round_finished":  # the frequent kinds skip the slow `match`
             self._rounds[node] = body
+            self._round_s = (record.wall - self._round_ends.get(node, record.wall)).total_seconds()
+            self._round_ends[node] = record.wall
             self._busy_s[node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
             self.iterations_at.setdefault(body.round, body.iterations)
         elif kind == "traffic":
@@ -366,6 +373,7 @@ class RunState:
                 self._scores_after[node] = body
             case schema.NodeStarted():
                 self._stopped.pop(node, None)
+                self._round_ends.pop(node, None)
             case schema.NodeStopped():
                 self._stopped[node] = body
             case schema.Agreed():
@@ -425,6 +433,14 @@ class RunState:
             advice.append(Finding(kind="verdict", what=verdict.title, remedy=remedy))
         return advice
 
+    def is_live(self, now_s: float, *, has_grown: bool = False) -> bool:
+        """Returns whether the log may still grow at the Unix time `now_s`.
+
+        A log that `has_grown` under our eyes is no old copy, whatever its writer's clock says.
+        """
+        recorded_s = self.walls[-1].timestamp() if self.walls and not has_grown else math.inf
+        return is_live(self.log, now_s, recorded_s, self._round_s)
+
     def outcome(self) -> RunOutcome | None:
         """Returns how the run has ended; `None` while it runs, or if its log breaks off."""
         return outcome_of(self.log, self.history)
@@ -433,9 +449,8 @@ class RunState:
         """Returns the summary of a run that has ended with `outcome`, if that is given."""
         history, tally, result = self.history, self.tally, result_of(self.log)
         first, last = self.walls or (datetime.now(UTC),) * 2
-        idle_s = (datetime.now(UTC) - last).total_seconds()
-        is_live = idle_s < QUIET_S and not is_summed_up(self.log)
-        verdict = history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid"))
+        real_fid = figure_in(result, "real", "fid")
+        verdict = history.verdict(is_live=self.is_live(time.time()), real_fid=real_fid)
         nodes, edges, loose = self.nodes(), tally.edges(), tally.loose()
         scores = [*map(Score.of, history.counted().values())]
         rounds, iterations = progress_of(nodes)
@@ -524,10 +539,12 @@ class RunState:
                 Finding(
                     kind=p.code, nodes=p.nodes, what=printable(p.text), remedy=printable(p.remedy)
                 )
-                for p in worded(outcome.problems)
+                for p in told_once(outcome.problems)
             ]
             told = {printable(line) for lines in self.history.warnings.values() for line in lines}
-            told |= {problem.what for problem in problems}
+            told |= {printable(one.text) for one in worded(outcome.problems)}
+            missing = {*outcome.missing}
+            told |= {str(one) for one in warnings if one.kind == "died" and missing >= {*one.nodes}}
             warnings = [one for one in warnings if str(one) not in told] + problems
         return [*{str(one): one for one in warnings}.values()]
 

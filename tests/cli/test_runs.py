@@ -15,6 +15,7 @@ from p2pgan.daemon.directory import node_lock
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
+from tests.system.dying import die_in
 
 
 @pytest.fixture(scope="module")
@@ -137,6 +138,9 @@ def test_daemons_are_listed_by_their_logs_rather_than_an_old_summary(reason, sta
         with RecordWriter(directory.node_events("0"), "b", "0", **clocks) as writer:
             for body in bodies:
                 writer.write(body)
-        assert json.loads(run("runs --json").stdout)[-1]["state"] == "running"
+        row = json.loads(run("runs --json").stdout)[-1]
+        assert row["state"] == (state if reason else "running")
+    if not reason:
+        die_in(directory.node_events("0").parent)
     row = json.loads(run("runs --json").stdout)[-1]
     assert (row["state"], row["iterations"], row["fid"]) == (state, 40, 7.0)

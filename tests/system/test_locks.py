@@ -3,11 +3,13 @@
 import errno
 import fcntl
 import os
+import shutil
 import stat
 
 import pytest
 
-from p2pgan.system.locks import LOCK_FILE, alone_in, is_in_use
+from p2pgan.system.locks import LOCK_FILE, alone_in, is_abandoned, is_in_use
+from tests.system.dying import die_in
 
 
 class TakenError(Exception):
@@ -65,6 +67,18 @@ def test_the_file_of_a_killed_process_locks_nothing(tmp_path):
     assert not is_refused(tmp_path)
 
 
+def test_only_the_folder_of_a_killed_process_of_this_host_is_abandoned(tmp_path, monkeypatch):
+    (folder := tmp_path / "node").mkdir()
+    with alone_in(folder, TakenError):
+        assert not is_abandoned(folder)
+        assert not is_abandoned(shutil.copytree(folder, tmp_path / "copy"))
+    assert not is_abandoned(folder)
+    die_in(folder)
+    assert is_abandoned(folder)
+    monkeypatch.setattr("platform.node", lambda: "another host")
+    assert not is_abandoned(folder)
+
+
 def test_a_file_that_its_holder_has_just_removed_is_not_taken_for_the_lock(tmp_path, monkeypatch):
     become_another_host(monkeypatch)
     flock, removals = fcntl.flock, [tmp_path / LOCK_FILE]
@@ -86,6 +100,8 @@ def test_a_file_system_without_locks_can_be_used(tmp_path, monkeypatch):
 
     monkeypatch.setattr(fcntl, "flock", flock)
     assert not is_refused(tmp_path)
+    with alone_in(tmp_path, TakenError):
+        assert not is_abandoned(tmp_path)
 
 
 @pytest.mark.parametrize("code", [errno.EINVAL, errno.EBADF, 524])

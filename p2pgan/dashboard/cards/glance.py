@@ -228,13 +228,11 @@ class _Look:
 
     @cached_property
     def iterations(self) -> int:
-        """The mean of the nodes that set the pace, and in the end what the summary says."""
+        """The coordinator's iterations, or else the most of any node, as in the summary."""
         if self.outcome:
             return progress_of(self._timeline.state.nodes())[1]
-        made = self._rounds["iterations"][self._pacers]
-        if not len(made):
-            return 0
-        return int(made.max()) if self._is_last else round(made.mean())
+        made = self._rounds["iterations"]
+        return int(made[self.ids == COORDINATOR].max(initial=0) or made.max(initial=0))
 
     @cached_property
     def total(self) -> int:

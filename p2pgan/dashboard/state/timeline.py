@@ -180,8 +180,6 @@ class Timeline:
         self.divergences = Rows(node="i4", diverged="?")
         self.costs = Rows(spent_s="f8", other_bytes="f8")
         """The time and the counted payload so far, after each record but those of vectors."""
-        self.round_s = 0.0
-        """Real seconds per round of the node that last finished one; 0 if unknown."""
         self.stops = Rows(node="i4", is_finished="?")
         self.pictures = Rows(node="i4", pictured="i8", iterations="i4", sampled="?")
         """A row whenever a node saves samples (`sampled`), or networks that can generate them.
@@ -405,8 +403,6 @@ class Timeline:
         round_s = (at_s - first_s) / (round_ - first_round) if round_ > first_round else _NAN
         figures = *losses, at_s, at_s - first_s, round_s, _number(body.used_s)
         self.rounds.add((self.count, self._index[node], round_, done, first, *figures))
-        if not self.is_virtual:
-            self.round_s = (body.train_s or 0.0) if math.isnan(round_s) else round_s
 
     def _diverge(self, node: str) -> None:
         """Notes that a node has diverged, or has recovered."""

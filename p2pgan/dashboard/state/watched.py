@@ -29,15 +29,7 @@ from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
 from p2pgan.record.problems import with_names
-from p2pgan.record.rundir import (
-    QUIET_S,
-    GrowingLog,
-    Log,
-    RunDirectory,
-    is_summed_up,
-    last_written_s,
-    retold,
-)
+from p2pgan.record.rundir import GrowingLog, Log, RunDirectory, retold
 from p2pgan.record.schema import Record, RunOutcome
 from p2pgan.stored.settings import current
 from p2pgan.types import COORDINATOR
@@ -146,9 +138,6 @@ SETTINGS: Final = (
 AT_ONCE: Final = 1000
 """The records to read before yielding to other requests, which takes a few milliseconds."""
 
-QUIET_ROUNDS: Final = 3
-"""A run is over only after this many idle rounds: a simulation writes nothing during one."""
-
 
 class WatchedRun:
     """A run that the dashboard has open: it follows the log and builds the data for the browser.
@@ -165,6 +154,8 @@ class WatchedRun:
         """The reading whose sentences call the sites by name, while the page knows them by id."""
         self._growing = GrowingLog(log)
         self._reading: Iterator[Record] | None = None
+        self._first_count: int | None = None
+        """The number of records that the first look has found."""
         self._failure: RecordError | None = None
         self._made = 0, curves(self.timeline, 0)
         """The number of records that the cached curves cover, and those curves."""
@@ -187,7 +178,8 @@ class WatchedRun:
     @property
     def is_live(self) -> bool:
         """Whether the log may still grow."""
-        return is_live(self.log, self._clock(), self.timeline.round_s)
+        has_grown = self._first_count is not None and self.timeline.count > self._first_count
+        return self.timeline.state.is_live(self._clock(), has_grown=has_grown)
 
     @property
     def has_ended(self) -> bool:
@@ -218,6 +210,7 @@ class WatchedRun:
             self._failure = error
             raise
         self._reading = None
+        self._first_count = self._first_count or self.timeline.count
 
     def state(self, at_s: float | None) -> dict[str, Any]:
         """Returns all data that the dashboard shows for the moment `at_s` seconds into the run.
@@ -365,16 +358,6 @@ class WatchedRun:
             return None
         path = file_inside(self.log.path, self.log.path / saved.path)
         return path if path and path.suffix == ".png" else None
-
-
-def is_live(log: Log, now_s: float, round_s: float = 0.0) -> bool:
-    """Guesses whether a run is still training at the Unix time `now_s`.
-
-    It is not if it has written its summary, or if its log has been idle for both `QUIET_S` seconds
-    and `QUIET_ROUNDS` rounds of `round_s` seconds each.
-    """
-    is_quiet = now_s - last_written_s(log) >= max(QUIET_S, QUIET_ROUNDS * round_s)
-    return not (is_quiet or is_summed_up(log))
 
 
 def _overlay_of(log: Log) -> Overlay | None:

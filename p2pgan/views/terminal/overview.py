@@ -26,7 +26,14 @@ from p2pgan.config.scorers import (
 )
 from p2pgan.config.sites import names_by_node
 from p2pgan.record.history import figure_in
-from p2pgan.record.problems import outcome_lines, time_text, traffic_text, warnings_of, with_names
+from p2pgan.record.problems import (
+    outcome_lines,
+    time_text,
+    told_once,
+    traffic_text,
+    warnings_of,
+    with_names,
+)
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.scores import plus_minus, summary_lacks_tests
@@ -72,7 +79,7 @@ def ending_lines(directory: RunDirectory, result: Result, following: str) -> lis
     held = f" (fingerprint: {outcome.fingerprint})" if outcome.fingerprint else ""
     folder = path.relative_to(here) if path.is_relative_to(here) else path
     tail = [f"folder: {folder}{held}", f"next: {following}"]
-    warnings, room = warnings_of(outcome.problems), LINES_MAX - len(head) - len(tail)
+    warnings, room = warnings_of(told_once(outcome.problems)), LINES_MAX - len(head) - len(tail)
     if len(warnings) > room:
         more = f" ({len(warnings) - room} more in `p2pgan logs summary`)"
         warnings = [*warnings[: room - 1], warnings[room - 1] + more]
@@ -118,10 +125,9 @@ def _judgment(outcome: RunOutcome, result: Result) -> str:
     line, verdict = outcome_lines(outcome)[0], result.get("verdict") or {}
     if outcome.state != "finished" or verdict.get("trend", "unknown") == "unknown":
         return line
-    title = "the images are very poor" if verdict["trend"] == "failed" else verdict["title"].lower()
     is_warned = any(problem.code == "young" for problem in outcome.problems)  # with that remedy
-    remedy = f": {verdict['remedy']}" if verdict.get("remedy") and not is_warned else ""
-    return f"{line}; {title}{remedy}"
+    remedy = f"; {verdict['remedy']}" if verdict.get("remedy") and not is_warned else ""
+    return f"{line}; verdict: {verdict['title'].lower()}{remedy}"
 
 
 def _privacy(result: Result) -> Iterator[str]:
@@ -472,12 +478,13 @@ def _others(summary: RunSummary) -> Iterator[str]:
     """
     for kind, tally in summary.unrecorded.items():
         yield f"{kind:<10}{tally.messages} sent ({bytes_text(tally.payload_bytes)})"
-    suspected = [one for one in summary.troubled if one.suspected_by]
+    living = [one for one in summary.troubled if not one.is_gone]  # the dead have their warning
+    suspected = [one for one in living if one.suspected_by]
     if suspected:
         recovered = sum(one.recovered > 0 for one in suspected)
         names = names_text([one.node for one in suspected])
         yield f"{'suspected':<10}{names}; {recovered} of them answered again"
-    missed = [one for one in summary.troubled if one.lost_by]
+    missed = [one for one in living if one.lost_by]
     if missed:
         yield f"{'missed':<10}{names_text([one.node for one in missed])}: connections broke"
 

@@ -51,7 +51,6 @@ def test_the_summary_on_a_page(run):
         "dropped   1",
         "              1 link is down",
         "in flight 1 when a log ends: `b→a`",
-        "missed    `c`: connections broke",
     ]
     assert [line.split() for line in nodes.splitlines()] == [
         ["node", "round", "FID", "MS", "loss_D", "loss_G", "sent", "received", "mixed", "end"],

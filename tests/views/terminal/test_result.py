@@ -8,6 +8,7 @@ import pytest
 from p2pgan.record.problems import KINDS, worded
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Problem
+from p2pgan.record.verdict import VERDICTS
 from p2pgan.views.terminal.overview import coverage_text, details, ending_lines
 
 ROW = {"mean": 12.0, "std": 0.25, "min": 11.5, "max": 12.5, "samples": 50}
@@ -36,20 +37,27 @@ def ending(tmp_path, monkeypatch):
 
 
 def test_a_run_ends_with_what_its_user_came_for(ending):
+    verdict = "far from real images; train longer"
     assert ending() == [
         "score: FID 12.0 ± 1.50 (lower is better; real images score 7.00)",
         "cost: 12.3 s, 2.5 MB sent, 1.2 MB per node",
-        "outcome: finished, after 300 iterations at 2 sites; far from real images: train longer",
+        f"outcome: finished, after 300 iterations at 2 sites; verdict: {verdict}",
         "folder: run (fingerprint: ab12)",
         "next: go on",
     ]
+
+
+@pytest.mark.parametrize("trend", sorted(VERDICTS.keys() - {"unknown"}))
+def test_an_ending_has_the_verdict_in_the_words_of_all_views(ending, trend):
+    title = VERDICTS[trend][1]
+    assert ending(verdict={"trend": trend, "title": title})[2].endswith(title.lower())
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_any_problems_fit_into_eight_lines_with_the_worst_first_and_the_rest_counted(ending, seed):
     rng = random.Random(seed)
     codes = rng.sample(sorted(KINDS.keys() - {"note"}), rng.randint(1, 6))
-    problems = worded(Problem(code=code, nodes=["1"]) for code in codes)
+    problems = worded(Problem(code=code, nodes=[str(node)]) for node, code in enumerate(codes))
     outcome = OUTCOME | {"problems": msgspec.to_builtins(problems)}
     lines = ending(outcome=outcome, privacy=rng.choice([None, PRIVACY]))
     told = [line for line in lines if line.startswith("warning: ")]
@@ -57,7 +65,7 @@ def test_any_problems_fit_into_eight_lines_with_the_worst_first_and_the_rest_cou
     assert all(problem.text in line for problem, line in zip(problems, told, strict=False))
     left = len(problems) - len(told)
     assert (f"({left} more in " in told[-1]) == (left > 0)
-    assert not any(line.startswith("warning: `1`") for line in told), "that reads as a count"
+    assert not any(line.startswith("warning: `") for line in told), "that reads as a count"
 
 
 @pytest.mark.parametrize(
@@ -123,3 +131,10 @@ def test_each_share_of_a_site_stands_under_its_heading_unless_a_site_is_too_smal
     assert coverage_text(RESULT | {"sites": [north]}).split()[-4:] == ["10%", "20%", "30%", "40%"]
     _, row, note = coverage_text(RESULT | {"sites": [north, small]}).splitlines()
     assert (row.split(), "`south`" in note) == (["north", "10%", "30%", "40%"], True)
+
+
+def test_an_ending_tells_a_death_once(ending):
+    problems = worded(Problem(code=code, nodes=["1"]) for code in ("died", "left_early"))
+    lines = ending(outcome=OUTCOME | {"problems": msgspec.to_builtins(problems)})
+    (told,) = [line for line in lines if line.startswith("warning: ")]
+    assert "left in the first two thirds" in told
