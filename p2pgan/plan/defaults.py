@@ -7,7 +7,7 @@ the result. `docs/reference/defaults.md` is generated from the table.
 
 from collections.abc import Callable, Collection, Mapping
 from statistics import median
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -31,10 +31,6 @@ from p2pgan.plan.situation import LONG_BATCH, LONG_ITERATIONS, Situation, has_ow
 from p2pgan.plan.systems import System, system_of
 from p2pgan.text.notes import Say
 from p2pgan.text.wording import names_text
-
-Shell = Literal["all nodes", "one node"]
-"""Whether a command starts all nodes of a run (`simulate`, `up`) or only one (`node start`)."""
-
 
 DIGITS: Final = tuple("0123456789")
 """The class names of a built-in data set, for models that have no class outputs by default."""

@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 from typing import Any, Final
 
 from p2pgan.config.image_form import SQUARE
@@ -26,7 +25,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.plan import compatibility
 from p2pgan.plan.compatibility import Conflict
 from p2pgan.plan.components import Choices, Clock
-from p2pgan.plan.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, Shell, with_settings
+from p2pgan.plan.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, with_settings
 from p2pgan.plan.inheritance import (
     check_fits,
     earlier_config,
@@ -59,7 +58,7 @@ Fetch = Callable[[resnet.HubFile, str], object]
 """Downloads a file of pretrained weights for the named model or scorer, or raises `ConfigError`."""
 
 
-_OF_ONE_MACHINE: Final = {"daemon.threads", "samples.nodes"}
+OF_ONE_MACHINE: Final = {"daemon.threads", "samples.nodes"}
 """The keys that even a run without tuned training settings takes from the table."""
 
 _OF_THE_EXCHANGE: Final = {"exchange.draw", "final"}
@@ -126,24 +125,6 @@ class Resolved:
         self.reasons |= dict.fromkeys(values, why)
 
 
-def best_settings(
-    config: RunConfig, given: Collection[str], shell: Shell, data_dir: Path
-) -> dict[str, Any]:
-    """Returns tuned default values, by dotted key, for the settings that the user left unset.
-
-    Args:
-        config: the user's configuration.
-        given: the keys that the user has set.
-        shell: whether the command starts all nodes of the run or only one.
-        data_dir: the folder of the data sets.
-    Raises:
-        P2PGanError: if the model, the algorithm or the images do not exist.
-    """
-    way: Final = "all nodes" if shell == "all nodes" else "daemon"
-    values = resolve(Situation(config=config, given=given, way=way, data_dir=data_dir)).values
-    return {key: value for key, value in values.items() if key not in _OF_ONE_MACHINE}
-
-
 def resolve(run: Situation, fetch: Fetch | None = None) -> Resolved:
     """Returns the settings of a new run, with tuned defaults for the keys that the user left unset.
 
@@ -184,7 +165,7 @@ def resolve(run: Situation, fetch: Fetch | None = None) -> Resolved:
         _take_form(resolved, is_unaware=run.is_unaware)
     is_tuned = not _is_untuned(resolved.config) or is_single(resolved.config.model)
     is_dp_sgd = run.config.privacy.is_on and not resolved.run.model.kind.traits.is_private
-    untuned = _OF_ONE_MACHINE | _OF_THE_EXCHANGE if is_dp_sgd else _OF_ONE_MACHINE
+    untuned = OF_ONE_MACHINE | _OF_THE_EXCHANGE if is_dp_sgd else OF_ONE_MACHINE
     for row in TABLE:
         traits = resolved.run.traits
         if not traits.issuperset(row.when) or not traits.isdisjoint(row.unless):

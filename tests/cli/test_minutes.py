@@ -13,10 +13,10 @@ from p2pgan.cli.app import app
 from p2pgan.config.run import ENDLESS, RunConfig
 from p2pgan.config.toml import common_settings, config_from, told_settings
 from p2pgan.errors import P2PGanError
-from p2pgan.plan.resolver import best_settings
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.traffic import measure
 from p2pgan.sim.lockstep import time_limit
+from tools.defaults import best_settings
 
 SMALL = "-n 2 --exchange-every 5 --batch-size 8 --set score.samples=16 --no-pictures --out run"
 VIRTUAL = f"simulate {SMALL} --clock virtual --set virtual.iteration_s=1"
@@ -87,7 +87,7 @@ def test_peers_hear_of_the_limit_only_if_there_is_one():
 @pytest.mark.parametrize(("side", "minutes", "batch"), [(64, 5, 6), (64, 20, 24), (128, 20, 6)])
 def test_a_daemon_takes_its_batch_from_the_settings_alone(side, minutes, batch):
     config = RunConfig(model=f"joint-{side}", minutes=minutes, device="cpu")
-    assert best_settings(config, ["model"], "one node", Path())["batch_size"] == batch
+    assert best_settings(config, ["model"], "daemon", Path())["batch_size"] == batch
 
 
 @pytest.mark.slow

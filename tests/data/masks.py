@@ -9,7 +9,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import model
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.images import own_images
-from p2pgan.plan.resolver import best_settings
+from tools.defaults import best_settings
 
 GRAYS = np.array([40, 110, 170, 230])
 """The gray of each label in the images, by which a test sees where a mask should lie."""

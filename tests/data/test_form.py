@@ -16,8 +16,8 @@ from p2pgan.gan.sampler import stretched
 from p2pgan.pixels import to_float
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.images import own_images
-from p2pgan.plan.resolver import best_settings
 from tests.data.formats import FORMATS, SIDE, dicom, organs, picture, stored, volume, write
+from tools.defaults import best_settings
 
 
 @pytest.fixture(autouse=True)

@@ -12,8 +12,8 @@ from p2pgan.data.images.rules import ChoiceError
 from p2pgan.errors import DataError
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.resolver import best_settings
 from tests.data.formats import dicom, picture
+from tools.defaults import best_settings
 
 LIMIT = 16
 SURNAMES = [

@@ -14,8 +14,9 @@ from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.node.roles import check_algorithm
 from p2pgan.plan.defaults import KEYS, with_settings
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.resolver import best_settings, fetch_model_weights, resolve
+from p2pgan.plan.resolver import fetch_model_weights, resolve
 from p2pgan.plan.situation import Situation
+from tools.defaults import best_settings
 
 
 def best(shell="all nodes", **tables):
@@ -23,7 +24,7 @@ def best(shell="all nodes", **tables):
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("shell", ["all nodes", "one node"])
+@pytest.mark.parametrize("shell", ["all nodes", "daemon"])
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_no_default_is_refused(algorithm, shell):
     values = best(shell, algorithm=algorithm)

@@ -18,13 +18,13 @@ from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.guarantee import Guarantee
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.promise import notice, recorded
-from p2pgan.plan.resolver import best_settings
 from p2pgan.plan.start import first_record
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.saved import Run
 from p2pgan.results.stored_privacy import guarantee_here
 from p2pgan.stored.privacy import unrecorded
 from tests.sites import digits
+from tools.defaults import best_settings
 
 UNITS = ("image", "file", "patient")
 QUICK = {"progress": False, "score": {"samples": 20, "scorer": "random"}}
@@ -178,7 +178,7 @@ def test_dp_sgd_gets_a_model_that_it_can_train(tmp_path, privacy, mode):
     given = privacy | {"data": str(tmp_path), "nodes": 1, "iterations": 2, "batch_size": 4}
     config = with_settings(RunConfig(), given)
     plan = prepare(
-        with_settings(config, best_settings(config, given, "one node", tmp_path)), tmp_path
+        with_settings(config, best_settings(config, given, "daemon", tmp_path)), tmp_path
     )
     assert plan.model.image_shape[-1] in (28, 32)
 

@@ -16,7 +16,7 @@ from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.plan import guarantee
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.resolver import best_settings
+from tools.defaults import best_settings
 
 SETTINGS = {"size": 8, "site.color": "gray", "classes": ["common", "rare"], "privacy.epsilon": 9}
 LIMIT = 4

@@ -16,7 +16,7 @@ from p2pgan.config.toml import flat, to_tables
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.resolver import best_settings
+from tools.defaults import best_settings
 from tools.reliability.chaos import Chaos, chaos
 
 ENDLESS: Final = 10**8

@@ -39,7 +39,7 @@ from p2pgan.pixels import to_float
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
-from tools.studies._settings import with_defaults
+from tools.defaults import with_defaults
 from tools.studies.sent import images_of, logits, rounds_of, unrecorded
 
 FALSE_POSITIVES = 0.01

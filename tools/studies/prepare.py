@@ -30,7 +30,7 @@ from p2pgan.errors import DataError, P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.images import own_images
-from p2pgan.plan.resolver import best_settings
+from tools.defaults import best_settings
 from tools.studies.gossip import JUDGING, files_by_class
 
 COUNT, SIDE = 800 + JUDGING, 64

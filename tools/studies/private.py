@@ -26,10 +26,10 @@ from p2pgan.config.toml import merge, nested
 from p2pgan.gan.scoring.utility import Accuracy, guesses, trained_classifier
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.resolver import best_settings
 from p2pgan.results.evaluation import synthetic_set
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import training_images
+from tools.defaults import best_settings
 
 
 def worth(settings: dict, seed: int, samples: int) -> tuple[float, float]:

@@ -3,7 +3,7 @@
 from p2pgan.config.run import RunConfig
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.resolver import best_settings
+from tools.defaults import best_settings
 
 SMALL = {
     "batch_size": 2,

@@ -364,7 +364,7 @@ def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, ending):
         {"membership__joins": True},
         {"codec__sparse": "top:0.25"},
         {"batch_size": 1},
-        {"shell": "one node"},
+        {"shell": "daemon"},
     ],
     ids=str,
 )

@@ -6,8 +6,8 @@ import pytest
 import torch
 
 from p2pgan.plan.prepare import prepare
+from tools.defaults import with_defaults
 from tools.studies import membership as attack_membership
-from tools.studies._settings import with_defaults
 from tools.studies.membership import by_images, by_neighbors, in_split_runs, measured
 
 
