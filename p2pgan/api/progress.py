@@ -276,9 +276,9 @@ def virtual_progress(
         yield show, lambda: console.print(STOPPING_ALL)
 
 
-def stderr_lines(*, is_shown: bool = True) -> Callable[[str], None]:
-    """Returns a function that prints a line on stderr, or nothing unless `is_shown`."""
-    return partial(print_line, _Console(stderr=True, quiet=not is_shown))
+def stderr_lines() -> Callable[[str], None]:
+    """Returns a function that prints a line on stderr."""
+    return partial(print_line, _Console(stderr=True))
 
 
 def print_line(console: Console, line: str) -> None:

@@ -19,9 +19,6 @@ from p2pgan.config.values import (
 )
 from p2pgan.errors import ConfigError
 
-TOGETHER = ("none", "folder", "name:SEPARATOR")
-"""The ways to group images that must stay in the same split."""
-
 
 class SiteConfig(Table, frozen=True, kw_only=True):
     """How your own images are read: `data`, `folder:PATH`, or a subfolder of `sites:PATH`."""

@@ -96,8 +96,3 @@ def check(ok: bool, field: str, expected: str, value: object) -> None:
         if isinstance(value, float) and not math.isfinite(value):
             expected += ", and a finite number"
         raise ConfigError(expected=expected, got=f"`{value}`", at=field)
-
-
-def check_least(field: str, value: int, least: int) -> None:
-    """Raises a `ConfigError` if the value of the key `field` is below `least`."""
-    check(value >= least, field, at_least(least).expected, value)

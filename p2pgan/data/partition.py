@@ -99,7 +99,9 @@ def describe(
 
 
 def _iid(parameter: str, labels: Labels, nodes: int, rng: np.random.Generator) -> Shards:
-    _no_parameter("iid", parameter)
+    if parameter:
+        expected = "`iid` without a parameter"
+        raise DataError(expected=expected, got=f"`iid:{parameter}`", at="--partition")
     return np.array_split(rng.permutation(len(labels)), nodes)
 
 
@@ -153,15 +155,6 @@ def _cut(deck: Indices, proportions: npt.NDArray[np.float64]) -> Shards:
     """Splits the index array `deck` into consecutive pieces with sizes in the given proportions."""
     ends = np.rint(np.cumsum(proportions)[:-1] * len(deck)).astype(np.int64)
     return np.split(deck, ends)
-
-
-def _no_parameter(scheme: str, parameter: str) -> None:
-    if parameter:
-        raise DataError(
-            expected=f"`{scheme}` without a parameter",
-            got=f"`{scheme}:{parameter}`",
-            at="--partition",
-        )
 
 
 def _classes_per_node(parameter: str, classes: int) -> int:

@@ -96,10 +96,10 @@ def _chosen(names: Sequence[str], preferred: set[str], most: int) -> list[str]:
     return [name for name in names if name in kept]
 
 
-def patients_by_class(data: Dataset, shard: Indices | None = None) -> dict[int, int]:
-    """Returns the number of patients by label, among all training images or those in `shard`."""
-    shard = np.arange(len(data.labels)) if shard is None else shard
-    pairs = np.unique(np.stack([data.labels[shard], data.patients_of(shard)]), axis=1)
+def patients_by_class(data: Dataset) -> dict[int, int]:
+    """Returns the number of patients by label, among the training images."""
+    patients = data.patients_of(np.arange(len(data.labels)))
+    pairs = np.unique(np.stack([data.labels, patients]), axis=1)
     labels, counts = np.unique(pairs[0], return_counts=True)
     return dict(zip(labels.tolist(), counts.tolist(), strict=True))
 
@@ -117,9 +117,9 @@ def label_name(label: str) -> str:
     return f"mask label {label}"
 
 
-def small_classes(data: Dataset, least: int, shard: Indices | None = None) -> list[int]:
+def small_classes(data: Dataset, least: int) -> list[int]:
     """Returns the labels of the classes whose training images have fewer than `least` patients."""
-    return [label for label, count in patients_by_class(data, shard).items() if count < least]
+    return [label for label, count in patients_by_class(data).items() if count < least]
 
 
 def patients_text(data: Dataset, count: int) -> str:

@@ -324,24 +324,6 @@ class Overlay:
         index = self._index.__getitem__
         return tuple(tuple(sorted(map(index, self.graph[node]))) for node in self.nodes)
 
-    def edge_numbers(self, name: str) -> dict[tuple[str, str], float]:
-        """Returns a numeric attribute, such as `latency_s`, of every edge in both directions.
-
-        Raises:
-            OverlayError: if an edge lacks the attribute or it is not a number.
-        """
-        numbers: dict[tuple[str, str], float] = {}
-        for source, target, attributes in self.graph.edges(data=True):
-            value = attributes.get(name)
-            if not isinstance(value, int | float) or isinstance(value, bool):
-                raise OverlayError(
-                    expected=f"a number as attribute `{name}` of every edge",
-                    got=f"`{json_text(value)}`" if name in attributes else "none",
-                    at=f"overlay `{self.name}`: edge `{source}` - `{target}`",
-                )
-            numbers[source, target] = numbers[target, source] = float(value)
-        return numbers
-
     def address(self, node: str) -> str | None:
         """Returns a node's address, such as `tcp://10.0.0.3:5550`, or `None` if it has none.
 

@@ -51,9 +51,7 @@ def adjacency_now(
     return links
 
 
-def overlay_now(
-    base: Overlay, joined: Sequence[tuple[int, str]], gone: Collection[str], *, mend: bool = True
-) -> Overlay:
+def overlay_now(base: Overlay, joined: Sequence[tuple[int, str]], gone: Collection[str]) -> Overlay:
     """Returns the current overlay, after the nodes in `joined` arrived and those in `gone` left.
 
     The edges come from `adjacency_now`. Node and edge attributes are copied from `base`, the
@@ -62,7 +60,7 @@ def overlay_now(
     Raises:
         OverlayError: if no node is left.
     """
-    links = adjacency_now(base, joined, gone, mend=mend)
+    links = adjacency_now(base, joined, gone)
     graph = nx.Graph()
     graph.add_nodes_from((node, base.graph.nodes.get(node, {})) for node in links)
     nx.set_node_attributes(graph, {node: since for since, node in joined}, "join_order")

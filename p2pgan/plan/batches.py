@@ -110,15 +110,10 @@ class PrivacyCost:
     """Whether the first iteration releases statistics, and later ones cost nothing."""
 
     @classmethod
-    def of(cls, config: RunConfig, *, is_split: bool | None = None) -> "PrivacyCost":
-        """Builds the ε calculator for `config`, whose `batch_size` must be set.
-
-        `is_split` says whether all discriminator steps of an iteration reuse one batch, as in
-        MD-GAN. If it is `None`, the configured algorithm decides.
-        """
+    def of(cls, config: RunConfig) -> "PrivacyCost":
+        """Builds the ε calculator for `config`, whose `batch_size` must be set."""
         assert config.batch_size is not None
-        if is_split is None:
-            is_split = system_of(config).steps_per_batch > 1
+        is_split = system_of(config).steps_per_batch > 1
         steps = config.train.discriminator_steps
         is_once = model_kind(config.model).traits.is_private
         return cls(config.privacy, config.batch_size, steps, is_split, is_once)
@@ -156,7 +151,7 @@ class PrivacyCost:
         return privacy_module.noise_for(self.privacy.epsilon, delta, rate, iterations * self.steps)
 
 
-def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -> RunConfig:
+def with_noise(config: RunConfig, shard: int) -> RunConfig:
     """Returns `config` with its target `privacy.epsilon` converted to a `privacy.noise`.
 
     The target also becomes `privacy.budget`, unless a budget is set. Without a target, `config` is
@@ -165,14 +160,12 @@ def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -
     Args:
         config: a configuration whose `batch_size` is set.
         shard: the number of images at the node that has the fewest.
-        is_split: whether an iteration reuses one batch, as in MD-GAN; `None`: as the algorithm
-            does.
     Raises:
         ConfigError: if no amount of noise achieves that ε.
     """
     if config.privacy.epsilon is None:
         return config
-    noise = PrivacyCost.of(config, is_split=is_split).noise(shard, config.iterations)
+    noise = PrivacyCost.of(config).noise(shard, config.iterations)
     budget = config.privacy.budget or config.privacy.epsilon
     privacy = msgspec.structs.replace(config.privacy, noise=noise, epsilon=None, budget=budget)
     return msgspec.structs.replace(config, privacy=privacy)

@@ -201,17 +201,14 @@ class Scoring:
     def _pool_quality(self, generators: Generators) -> Quality:
         return self._draws.quality(generators, self.yardstick)
 
-    def score_images(
-        self, images_KCHW: Tensor, real: Reference | None = None, shared: Reference | None = None
-    ) -> Scores:
+    def score_images(self, images_KCHW: Tensor, real: Reference | None = None) -> Scores:
         """Computes FID and Inception score (MS) of images in [-1, 1]; NaN if any is not finite.
 
-        `real` holds the feature statistics to compare with, by default those of the run's test
-        images. `shared` holds those of all nodes' test images, for a second FID.
+        `real` holds the statistics to compare with, by default those of the run's test images.
         """
         if not images_KCHW.isfinite().all():
             return Scores(fid=math.nan, ms=math.nan, samples=len(images_KCHW))
-        return score(self.scorer, real or self.reference, images_KCHW, shared)
+        return score(self.scorer, real or self.reference, images_KCHW)
 
     @cached_property
     def real_scores(self) -> Scores:

@@ -25,7 +25,6 @@ from p2pgan.record.scores import (
     lack_tests,
     mean_fid,
     mean_uncertainty,
-    moment_of,
     spread,
     stand_apart,
 )
@@ -173,7 +172,7 @@ class RunHistory:
             return body.round
         share = self._used_s.get(node, 0.0) / (60 * minutes)
         # As shares of the time, moments stay in order when a late node scores more often.
-        return moment_of(body.round, share, None, self._times) / self._times
+        return (int(min(share * self._times, 2**31)) if share > 0 else 0) / self._times
 
     @property
     def virtual_s(self) -> float | None:

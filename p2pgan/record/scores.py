@@ -231,16 +231,6 @@ class ScoreCurve:
         ]
 
 
-def moment_of(round_: int, share: float, every: float | None, times: float) -> int:
-    """Returns a number that the scores of peers have in common, although their iterations differ.
-
-    Args:
-        share: the part of the time limit that had passed at the peer's latest round.
-        every, times: the settings `score.every` and `score.times`.
-    """
-    return round_ if every else int(min(share * times, 2**31) if share > 0 else 0)
-
-
 def _point(scores: Collection[Score]) -> ScorePoint:
     return ScorePoint(
         iterations=max(score.iterations for score in scores),

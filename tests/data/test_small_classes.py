@@ -36,12 +36,11 @@ def test_a_large_table_shows_the_small_classes_and_says_that_it_is_cut():
     assert "needs other sites" in Census({"": own}, 10, False, False, "patient").table()[-2]
 
 
-def test_a_patient_counts_once_in_each_class_of_a_shard():
+def test_a_patient_counts_once_in_each_class():
     labels, images = np.array([0, 0, 0, 1, 1, 1]), np.zeros((6, 1, 1, 1), np.uint8)
     data = Dataset("own", images, labels, images, labels, 2, patients=np.array([5, 5, 6, 6, 7, 8]))
     assert patients_by_class(data) == {0: 2, 1: 3}
     assert small_classes(data, 3) == [0]
-    assert patients_by_class(data, np.array([0, 1, 4, 5])) == {0: 1, 1: 2}
 
 
 def test_the_small_classes_of_six_sites_are_named_and_further_sites_are_counted():

@@ -104,8 +104,7 @@ def test_the_leaves_of_a_hub_that_is_gone_are_a_path():
 
 
 def test_without_mending_links_only_go():
-    now = overlay_now(STAR, [], ["n00"], mend=False)
-    assert not now.graph.edges
+    assert not any(adjacency_now(STAR, [], ["n00"], mend=False).values())
 
 
 def test_ids_that_cannot_be_are_left_out():

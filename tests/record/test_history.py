@@ -12,10 +12,12 @@ from p2pgan.record.schema import (
     NodeStarted,
     NodeStopped,
     PeerLost,
+    Record,
     RoundFinished,
     RunStarted,
     Scores,
     Shard,
+    kind_of,
 )
 from p2pgan.record.writer import RecordWriter
 
@@ -291,3 +293,17 @@ def test_in_virtual_time_the_curve_ends_when_the_last_step_does(tmp_path):
             writer.write(body)
     end = RunHistory.of(tmp_path / "log").points()[-1]
     assert (end.time_s, end.fid.mean) == (90.0, 8.0)
+
+
+@pytest.mark.parametrize(
+    ("used_s", "every", "moment"), [(36.0, 2, 7), (36.0, None, 0.5), (-1.0, None, 0)]
+)
+def test_timed_scores_are_grouped_by_round_or_else_by_the_share_of_time(used_s, every, moment):
+    history, body = RunHistory(), RoundFinished(round=7, iterations=70, used_s=used_s)
+    config = {"minutes": 1, "score": {"every": every, "times": 4}}
+    for one in (RunStarted(config=config, versions={}), body):
+        stamps = {"seq": 0, "wall": datetime.now(UTC), "time_s": 0.0, "clock": 0}
+        history.add(
+            Record(schema="1.0", kind=kind_of(type(one)), run="r", node="a", body=one, **stamps)
+        )
+    assert history.moment("a", body) == moment

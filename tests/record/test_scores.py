@@ -13,7 +13,6 @@ from p2pgan.record.scores import (
     OfAll,
     Recognitions,
     ScoreCurve,
-    moment_of,
     recognition_statistics,
     score_statistics,
 )
@@ -137,11 +136,6 @@ def test_pooled_scores_claim_only_the_smallest_pool():
     pooled = [OfAll(4.0, nodes=3, images=90), OfAll(6.0, nodes=2, images=100)]
     found = score_statistics([(1.0, 2.0), (3.0, 2.0)], 50, pooled)["fid_all"]
     assert (found["mean"], found["nodes"], found["images"]) == (5, 2, 100)
-
-
-@pytest.mark.parametrize(("share", "every", "moment"), [(0.6, 2, 7), (0.6, None, 2), (-1, None, 0)])
-def test_scores_are_grouped_by_round_or_else_by_the_share_of_time(share, every, moment):
-    assert moment_of(7, share, every, times=4) == moment
 
 
 def record(node, body):

@@ -15,8 +15,9 @@ from p2pgan.results.scoring_step import (
     BEST,
     best_summary,
     keep_before_divergence,
+    keep_best,
     keep_if_best,
-    score_and_keep,
+    record_of,
 )
 from tests.plan.experiments import experiment, unchecked
 
@@ -90,7 +91,8 @@ def test_the_shared_fid_decides_for_all_sites_and_for_a_node_without_test_images
     monkeypatch.setattr(LoadedPlan, "score", lambda *_: Scores(3.0, 1.0, 50, fid_all=8.0))
     shared = SimpleNamespace(nodes=3, real=SimpleNamespace(samples=90)) if is_shared else None
     networks = Checkpoint(vectors=run.first_vectors, run="", node="0", iterations=7)
-    record = score_and_keep(run, networks, tmp_path / "last", shared, 2.5, has_tests=has_tests)
+    record = record_of(run, networks, shared, 2.5)
+    keep_best(run, tmp_path / "last", networks, record, has_tests=has_tests)
     assert about_of(tmp_path / BEST).rating.fid == deciding
     assert (record.iterations, record.epsilon) == (7, 2.5)
 

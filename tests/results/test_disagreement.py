@@ -20,7 +20,7 @@ from p2pgan.record.schema import Disagreement
 from p2pgan.results.saved import Run
 from p2pgan.text.notes import note
 from p2pgan.views.site_names import named
-from p2pgan.views.terminal.sentences import sentence, weigh
+from p2pgan.views.terminal.sentences import text_of, weigh
 
 SWAPPED = Disagreement(
     site="south",
@@ -102,7 +102,7 @@ def test_a_run_names_the_site_before_its_end(sites, given, caplog, tmp_path):
     assert 128 <= records[0].body.iterations < 192
     assert caplog.text.count(WORDS) == 1
     assert weigh(records[0]) == "warning"
-    assert WORDS in sentence(records[0])
+    assert WORDS in text_of(records[0])
     said = []
     warn_if_unfinished(Run.open(run.path), ["0"], said.append)
     assert any(WORDS in line for line in said)

@@ -1,6 +1,4 @@
-"""How often the audit misses a generator that copies, and how often it condemns an honest one.
-
-    python -m tools.studies.audit --generators 40
+"""Audits made-up generators, honest ones and ones that copy.
 
 Every generator draws from the population of its site: it hands out images that the site does not
 have. One that copies replaces 1 to 20 % of them by training images, which are exact, noisy, shifted
@@ -8,9 +6,6 @@ or flipped. The populations are MNIST, CIFAR-10, smooth patterns, patients with 
 each, and patterns of which a third are nearly blank.
 """
 
-import argparse
-from collections import Counter
-from collections.abc import Sequence
 from functools import cache
 from types import SimpleNamespace
 
@@ -23,7 +18,6 @@ from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.pixels import to_float
 from p2pgan.results.audit import Auditor
 
-POPULATIONS = ("patterns", "slices", "blanks", "mnist", "cifar10")
 CHANGES = ("exact", "noisy", "shifted", "flipped")
 SLICES, HELD_OUT = 20, 200
 
@@ -91,24 +85,3 @@ def audited(data: Dataset, samples: np.ndarray, seed: int) -> dict:
         seed=seed, class_names=(), labelled=lambda _: [(None, to_float(samples))]
     )
     return _findings(Auditor(sampler, data, load_scorer("random"), len(samples)), data, ())
-
-
-def main(arguments: Sequence[str] | None = None) -> None:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--generators", type=int, default=40, help="of each kind")
-    parser.add_argument("--seed", type=int, default=0, help="of the first generator")
-    options = parser.parse_args(arguments)
-    outcomes = {"copying": Counter(), "honest": Counter()}
-    for seed in range(options.seed, options.seed + options.generators):
-        population, change = POPULATIONS[seed % 5], CHANGES[seed % 4]
-        size, share = (20, 3000)[seed // 20 % 2], (0.01, 0.04, 0.2)[seed % 3]
-        found = [outcome(population, size, one, change, seed) for one in (share, 0)]
-        print(f"{population}, {size} images: {share:.0%} {change}: {found[0]}; honest: {found[1]}")
-        for counts, one in zip(outcomes.values(), found, strict=True):
-            counts[one] += 1
-    for kind, counts in outcomes.items():
-        print(f"{kind}: {dict(counts)}")
-
-
-if __name__ == "__main__":
-    main()

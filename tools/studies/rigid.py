@@ -1,20 +1,14 @@
 """Draws images of rigid parts, on which a generator must keep straight lines.
 
-    python -m tools.studies.rigid rigid.npz
-
 There are three classes: grids, circuit boards and washers. As under an inspection camera, a part
-lies at nearly the same place in every image, and most have a small flaw at a random place. With
-`--stained`, they also have stains and uneven light. The other studies take the file as their
-images.
+lies at nearly the same place in every image, and most have a small flaw at a random place. They
+also have stains and uneven light.
 """
-
-import argparse
-from pathlib import Path
 
 import numpy as np
 from PIL import Image, ImageDraw
 
-COUNT, SIDE = 2000, 64
+SIDE = 64
 CANVAS = 256
 """The side at which a part is drawn, before it is shrunk with smooth edges."""
 
@@ -56,7 +50,7 @@ def staining(rng: np.random.Generator) -> np.ndarray:
     return factors[..., None]
 
 
-def photograph(label: int, rng: np.random.Generator, *, is_stained: bool = False) -> np.ndarray:
+def photograph(label: int, rng: np.random.Generator) -> np.ndarray:
     image = Image.new("RGB", (CANVAS, CANVAS), (40, 40, 40))
     draw = ImageDraw.Draw(image)
     PARTS[label](draw, rng)
@@ -66,23 +60,6 @@ def photograph(label: int, rng: np.random.Generator, *, is_stained: bool = False
     left, top = rng.uniform(0, 12, 2)
     box = (left, top, left + CANVAS - 12, top + CANVAS - 12)
     pixels = np.asarray(image.resize((SIDE, SIDE), Image.Resampling.LANCZOS, box))
-    pixels = pixels * staining(rng) if is_stained else pixels
+    pixels = pixels * staining(rng)
     lit = pixels * rng.uniform(0.85, 1.1) + rng.normal(0, 2, (SIDE, SIDE, 1))
     return lit.round().clip(0, 255).astype(np.uint8)
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("out", type=Path)
-    parser.add_argument("--stained", action="store_true")
-    options, rng = parser.parse_args(), np.random.default_rng(0)
-    labels = rng.integers(len(PARTS), size=COUNT)
-    images = np.stack([photograph(label, rng, is_stained=options.stained) for label in labels])
-    names = [one.__name__ for one in PARTS]
-    np.savez_compressed(options.out, images=images, labels=labels, class_names=names)
-
-
-if __name__ == "__main__":
-    main()

@@ -17,7 +17,7 @@ import msgspec
 
 from p2pgan.config.daemon import DaemonConfig, http_place
 from p2pgan.config.toml import flat, to_tables
-from p2pgan.config.values import check_least
+from p2pgan.config.values import at_least, check
 from p2pgan.daemon.startup import Launch
 from p2pgan.daemon.up import children
 from p2pgan.daemon.up.children import ChildPlan, grace_s, guard
@@ -64,7 +64,7 @@ class RestartPolicy:
     """Maximum restarts of one node within `WINDOW_S`; after one more failure it stays down."""
 
     def __post_init__(self) -> None:
-        check_least("--restart-max", self.most, 1)
+        check(self.most >= 1, "--restart-max", at_least(1).expected, self.most)
 
 
 @dataclass

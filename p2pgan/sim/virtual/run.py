@@ -37,7 +37,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import mean_fid
 from p2pgan.record.writer import RecordWriter, exclusive
 from p2pgan.results.gaps import sites_compared, warn_of
-from p2pgan.results.scoring_step import score_and_keep
+from p2pgan.results.scoring_step import keep_best, record_of
 from p2pgan.results.summary import consensus_record
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.output import (
@@ -544,7 +544,8 @@ class VirtualRun:
             iterations=state.iterations,
             local=self.plan.local_state(node),
         )
-        body = score_and_keep(self.plan, networks, self.directory.checkpoint(node), shared, epsilon)
+        body = record_of(self.plan, networks, shared, epsilon)
+        keep_best(self.plan, self.directory.checkpoint(node), networks, body, has_tests=True)
         self._write(msgspec.structs.replace(body, round=state.round), node, state.clock)
         if compared := sites_compared(self.plan, vectors["G"], state.iterations):
             self._write(compared, node, state.clock)

@@ -173,12 +173,6 @@ def text_of(record: Record, *, is_gan: bool = True) -> str:
     return words(record.kind, fields)
 
 
-def sentence(record: Record) -> str:
-    """Describes a log record in words, naming the node that wrote it where that is unclear."""
-    is_clear = isinstance(record, StatusChange) or not record.node
-    return text_of(record) if is_clear else f"{node_name(record.node)}: {text_of(record)}"
-
-
 def line_in_words(record: Record, clock: RecordClock | None = None, *, is_gan: bool = True) -> str:
     """Returns one line: time, node, and the record as a sentence, warnings marked."""
     mark = "warning: " if weigh(record) == "warning" else ""

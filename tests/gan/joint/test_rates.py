@@ -50,7 +50,7 @@ def test_softness_depends_on_the_spread_of_the_shape_alone():
 @pytest.mark.parametrize("seed", range(3))
 def test_stained_rigid_parts_are_told_from_shapes_that_move(seed):
     rng = np.random.default_rng(seed)
-    parts = np.stack([rigid.photograph(n % 3, rng, is_stained=True) for n in range(24)])
+    parts = np.stack([rigid.photograph(n % 3, rng) for n in range(24)])
     shapes, _ = drawn_shapes(seed, 24)
     shapes[1:4] = shapes[0]  # a few copies do not count
     found = [rates.looseness_of(torch.tensor(one / 255).movedim(3, 1)) for one in (parts, shapes)]

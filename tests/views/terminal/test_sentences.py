@@ -31,7 +31,7 @@ from p2pgan.views.terminal.live import (
     Narrator,
     Teller,
 )
-from p2pgan.views.terminal.sentences import REFUSALS, line_in_words, sentence, weight_of, words
+from p2pgan.views.terminal.sentences import REFUSALS, line_in_words, text_of, weight_of, words
 
 VECTOR = {"peer": "1", "round": 2, "nets": ["G"], "exchange": "x", "bytes": 4}
 
@@ -291,7 +291,7 @@ def test_what_three_neighbors_notice_is_told_once_and_no_more_than_is_known(bodi
         for node in ("abc" if getattr(body, "peer", None) else "2")
     ]
     turns = [one for one in map(Narrator().retell, records) if one and one.body != ROUND]
-    assert [sentence(one) for one in turns] == [f"node 2 {one}" for one in told.split("|")]
+    assert [text_of(one) for one in turns] == [f"node 2 {one}" for one in told.split("|")]
 
 
 def test_an_overlay_that_dissolves_at_the_end_is_no_news():
