@@ -13,8 +13,16 @@ from typing import TYPE_CHECKING, Any
 
 from p2pgan.api.paths import PathLike, absolute
 from p2pgan.config.run import RunConfig
-from p2pgan.config.spelling import typed_value, variable_value
-from p2pgan.config.toml import RUN_TABLE, config_from, flat, merge, nested, read_tables
+from p2pgan.config.toml import (
+    RUN_TABLE,
+    config_from,
+    flat,
+    merge,
+    nested,
+    read_tables,
+    typed_value,
+    variable_value,
+)
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import OPTION_KEYS, ConfigError, DataError, P2PGanError, unknown_name
 from p2pgan.plan.own_code.loading import admitted

@@ -27,7 +27,7 @@ from p2pgan.cli.options import (
 from p2pgan.cli.terminal import say
 from p2pgan.comparison.cluster.options import Cluster, cluster_from
 from p2pgan.config.run import RunConfig
-from p2pgan.config.spelling import typed_value
+from p2pgan.config.toml import typed_value
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.table import GROUPED, ambiguous, readings

@@ -25,8 +25,8 @@ import msgspec
 from p2pgan.comparison.directory import Cell, Clock, Manifest, fitted
 from p2pgan.config import virtual
 from p2pgan.config.run import RunConfig
-from p2pgan.config.spelling import canonical
 from p2pgan.config.toml import (
+    canonical,
     config_from,
     flat,
     keys,

@@ -1,8 +1,7 @@
 import pytest
 
 from p2pgan.api.sources import Sources
-from p2pgan.config.spelling import fitted, typed_value
-from p2pgan.config.toml import value_of
+from p2pgan.config.toml import fitted, typed_value, value_of
 from p2pgan.errors import ConfigError
 
 
