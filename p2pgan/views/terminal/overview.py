@@ -126,8 +126,9 @@ def _judgment(outcome: RunOutcome, result: Result) -> str:
     if outcome.state != "finished" or verdict.get("trend", "unknown") == "unknown":
         return line
     is_warned = any(problem.code == "young" for problem in outcome.problems)  # with that remedy
-    remedy = f"; {verdict['remedy']}" if verdict.get("remedy") and not is_warned else ""
-    return f"{line}; verdict: {verdict['title'].lower()}{remedy}"
+    remedy = f": {verdict['remedy']}" if verdict.get("remedy") and not is_warned else ""
+    label = "verdict: " * (verdict["trend"] == "failed")  # or it would read as the outcome
+    return f"{line}; {label}{verdict['title'].lower()}{remedy}"
 
 
 def _privacy(result: Result) -> Iterator[str]:

@@ -37,11 +37,10 @@ def ending(tmp_path, monkeypatch):
 
 
 def test_a_run_ends_with_what_its_user_came_for(ending):
-    verdict = "far from real images; train longer"
     assert ending() == [
         "score: FID 12.0 ± 1.50 (lower is better; real images score 7.00)",
         "cost: 12.3 s, 2.5 MB sent, 1.2 MB per node",
-        f"outcome: finished, after 300 iterations at 2 sites; verdict: {verdict}",
+        "outcome: finished, after 300 iterations at 2 sites; far from real images: train longer",
         "folder: run (fingerprint: ab12)",
         "next: go on",
     ]
