@@ -14,7 +14,7 @@ import p2pgan
 from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.gan.checkpoint import about_of
-from p2pgan.record.problems import outcome_lines
+from p2pgan.record.problems import outcome_lines, told_once
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import PeerRefused, RunOutcome
 from p2pgan.sim.virtual.faults import Outage
@@ -238,7 +238,7 @@ def check_views(directory, outcome):
     assert (row["state"], row["fingerprint"]) == (outcome.state, outcome.fingerprint)
     summary = command("logs", "summary", run)[1]
     assert all(line in summary for line in outcome_lines(outcome))
-    assert all(problem.text in summary for problem in outcome.problems)
+    assert all(problem.text in summary for problem in told_once(outcome.problems))
     command("logs", "report", run, "--out", run / "report.html")
     assert f">{outcome.state.capitalize()}</p>" in (run / "report.html").read_text()
     watched = WatchedRun("run", directory, clock=lambda: math.inf)

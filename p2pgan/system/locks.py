@@ -6,7 +6,7 @@ taken for one, and under Windows it locks a file's first byte, which keeps other
 
 import errno
 import os
-import platform
+import socket
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -99,7 +99,7 @@ def is_abandoned(folder: Path) -> bool:
 
 def _mark(path: Path) -> bytes:
     """Returns what a holder writes into its lock file. It fits no other file, and no other host."""
-    return f"{platform.node()!a} {path.stat().st_ino}".encode()
+    return f"{socket.gethostname()!a} {path.stat().st_ino}".encode()
 
 
 @contextmanager

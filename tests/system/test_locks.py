@@ -75,7 +75,7 @@ def test_only_the_folder_of_a_killed_process_of_this_host_is_abandoned(tmp_path,
     assert not is_abandoned(folder)
     die_in(folder)
     assert is_abandoned(folder)
-    monkeypatch.setattr("platform.node", lambda: "another host")
+    monkeypatch.setattr("socket.gethostname", lambda: "another host")
     assert not is_abandoned(folder)
 
 
