@@ -158,14 +158,25 @@ def _near_copies(pixels: ImagesU8) -> Iterator[tuple[int, int]]:
     """Yields the places of images, each with that of an earlier one which it nearly equals."""
     cells = _thumbnails(pixels).astype(np.float32) - 128
     squares, is_later = (cells**2).sum(axis=1), ~np.tri(len(pixels), k=-1, dtype=bool)
-    for turns in range(0, 4, 1 if pixels.shape[2] == pixels.shape[3] else 2):
-        for seen in (np.rot90(one, turns, (2, 3)) for one in (pixels, pixels[..., ::-1])):
-            own = _thumbnails(seen).astype(np.float32) - 128
-            nearest = np.where(is_later, np.inf, squares - 2 * own @ cells.T).argmin(axis=1)
-            is_near = np.abs(own - cells[nearest]).max(axis=1) <= _CELL_ERROR_MAX
-            for place in np.flatnonzero(is_near[1:]) + 1:
-                if _is_copy(seen[place], pixels[nearest[place]]):
-                    yield int(place), int(nearest[place])
+    for seen, thumbnails in _turned(pixels):
+        own = thumbnails.astype(np.float32) - 128
+        nearest = np.where(is_later, np.inf, squares - 2 * own @ cells.T).argmin(axis=1)
+        is_near = np.abs(own - cells[nearest]).max(axis=1) <= _CELL_ERROR_MAX
+        for place in np.flatnonzero(is_near[1:]) + 1:
+            if _is_copy(seen[place], pixels[nearest[place]]):
+                yield int(place), int(nearest[place])
+
+
+def _turned(pixels: ImagesU8) -> Iterator[tuple[ImagesU8, ImagesU8]]:
+    """Yields the images mirrored and turned in each way that keeps their shape, with thumbnails."""
+    count, _, height, width = pixels.shape
+    high, wide = _cell_side(height), _cell_side(width)
+    grids = _thumbnails(pixels).reshape(count, height // high, width // wide)
+    has_margin = height % high or width % wide  # no cell covers it, and turning moves it
+    for turns in range(0, 4, 1 if height == width else 2):
+        for step in (1, -1):
+            seen, own = (np.rot90(one[..., ::step], turns, (-2, -1)) for one in (pixels, grids))
+            yield seen, _thumbnails(seen) if has_margin else own.reshape(count, -1)
 
 
 def _copies_among(pixels: ImagesU8, digests: Sequence[bytes], is_asked: Flags) -> Flags:
@@ -199,13 +210,17 @@ def _copies_among(pixels: ImagesU8, digests: Sequence[bytes], is_asked: Flags) -
 def _thumbnails(pixels: ImagesU8) -> ImagesU8:
     """Returns the mean gray of each of up to `_CELLS` by `_CELLS` cells, as `[M, cells]`."""
     count, _, height, width = pixels.shape
-    high, wide = (max(4, -(-side // _CELLS)) for side in (height, width))
+    high, wide = _cell_side(height), _cell_side(width)
     rows, columns = height // high, width // wide
     cut = pixels[..., : rows * high, : columns * wide]
     sums = cut.reshape(count, -1, rows, high, columns * wide).sum(axis=3, dtype=np.uint32)
-    sums = sums.reshape(count, -1, rows * columns, wide).sum(axis=3)
+    sums = np.einsum("mckw->mck", sums.reshape(count, -1, rows * columns, wide))  # `sum` is slower
     means: ImagesU8 = np.rint(_gray(sums.swapaxes(0, 1)) / (high * wide)).astype(np.uint8)
     return means
+
+
+def _cell_side(side: int) -> int:
+    return max(4, -(-side // _CELLS))
 
 
 def _gray(values: np.ndarray) -> np.ndarray:

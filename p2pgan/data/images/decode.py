@@ -288,6 +288,12 @@ class ImageFile:
     pages: tuple[Page, ...]
 
 
+def load_formats() -> None:
+    """Loads Pillow's formats, which several threads must not do at once."""
+    Image.preinit()  # Pillow tries them in this order on each file, so the common ones come first
+    Image.init()
+
+
 def read_image(
     rules: Rules, path: Path, shape: tuple[int, int, int], content: bytes | None = None
 ) -> ImageFile:

@@ -22,7 +22,7 @@ from p2pgan.data.images import dicom
 from p2pgan.data.images.archive import Files, files_in
 from p2pgan.data.images.arrays import ArrayPart, scaled_by_plan
 from p2pgan.data.images.cache import Cache, FileEntry, PageEntry, digest_of, write_cache
-from p2pgan.data.images.decode import Geometry, byte_page, read_image
+from p2pgan.data.images.decode import Geometry, byte_page, load_formats, read_image
 from p2pgan.data.images.levels import BLANK
 from p2pgan.data.images.mask_fitting import MaskReader
 from p2pgan.data.images.mask_pixels import Values
@@ -419,7 +419,7 @@ def _decoded(
     decode: Callable[[ImageEntry], Decoded], files: Sequence[ImageEntry], say: Say
 ) -> Generator[Decoded]:
     """Decodes files in a thread pool, yielding in order and reporting progress."""
-    Image.init()  # not by all threads at once
+    load_formats()
     pool = ThreadPoolExecutor(CORES)
     try:
         some = (files[n : n + _FILES_AT_ONCE] for n in range(0, len(files), _FILES_AT_ONCE))

@@ -32,6 +32,7 @@ from p2pgan.data.images.decode import (
     frames_of,
     is_oblong,
     is_turned,
+    load_formats,
     pixel_aspect,
     scans_of,
     tag,
@@ -275,7 +276,7 @@ def _all_facts(
 ) -> Iterator[tuple[ImageEntry, _Facts | None]]:
     """Yields each file with its facts; color is looked for until over `enough` files have it."""
     colored, step = 0, _AT_ONCE * CORES
-    Image.init()  # not by all threads at once
+    load_formats()
     with files_in(tree.root) as source, dicom.without_warnings(), ThreadPoolExecutor(CORES) as pool:
         for first in range(0, len(tree.files), step):
             files = tree.files[first : first + step]

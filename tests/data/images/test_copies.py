@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from p2pgan.data.images.copies import copied_tests, with_near_copies
+from p2pgan.data.images.copies import copied_tests, with_copies_joined, with_near_copies
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.tree import ImageEntry
@@ -59,3 +59,14 @@ def test_a_marked_test_image_that_is_trained_on_is_left_out_unless_privacy_needs
 ):
     found = found_of(IMAGES[[0, 1, 2, 3, 1, 4]], tests=3, **rules)
     assert copied_tests("scans", found, groups, unheard) == left_out
+
+
+@pytest.mark.parametrize("shape", [(3, 32, 32), (1, 28, 28), (3, 30, 30), (1, 32, 80), (3, 67, 32)])
+def test_mirrored_and_turned_copies_count_as_one_patient(shape):
+    one, *others = np.random.default_rng(1).integers(0, 256, (4, *shape), dtype=np.uint8)
+    turned = [np.rot90(seen, n, (1, 2)) for seen in (one, one[..., ::-1]) for n in range(4)]
+    images = [*others, *(seen for seen in turned if seen.shape == shape)]
+    names = with_copies_joined(found_of(images, least=16), [""] * len(images), unheard)
+    assert names[:3] == [""] * 3
+    assert names[3]
+    assert {*names[3:]} == {names[3]}
