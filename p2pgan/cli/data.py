@@ -25,6 +25,7 @@ from p2pgan.errors import DataError
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
+    from p2pgan.config.run import RunConfig
     from p2pgan.data.benchmarks.download import DatasetState
     from p2pgan.data.datasets import Dataset
     from p2pgan.data.partition import Shard
@@ -184,7 +185,6 @@ def partition(
     from p2pgan.data import partition as cuts
     from p2pgan.data.datasets import SITES, kind_of
     from p2pgan.data.partition import check_suffix, draw_shards
-    from p2pgan.plan.images import shared_images
     from p2pgan.seeds import EVERYONE, stream
 
     if out is not None:
@@ -193,8 +193,7 @@ def partition(
     if kind_of(dataset) == SITES:
         names, data, shards = _of_sites(dataset)
     else:
-        config = RunConfig(dataset=dataset, seed=seed, partition=spec)
-        data = shared_images(config, (1, 32, 32), data_dir(), say).dataset
+        data = _shared(RunConfig(dataset=dataset, seed=seed, partition=spec))
         shards = cuts.partition(spec, data.labels, nodes, stream(seed, EVERYONE, "partition"))
         names = [str(node) for node in range(nodes)]
     described = cuts.describe(shards, data.labels, data.classes, names)
@@ -214,6 +213,20 @@ def partition(
         typer.echo("\n".join(_shard_lines(described, data.classes)))
         if out is not None:
             typer.echo(f"picture: {out}")
+
+
+def _shared(config: "RunConfig") -> "Dataset":
+    """Loads the one data set that a run splits among its nodes."""
+    from p2pgan.data.datasets import DATASETS, load
+
+    if config.dataset not in DATASETS:
+        from p2pgan.plan.images import shared_images  # it imports PyTorch
+
+        return shared_images(config, (1, 32, 32), data_dir(), say).dataset
+    data = load(config.dataset, data_dir())
+    if data.note:
+        say(f"data: {data.note}")
+    return data
 
 
 def _of_sites(dataset: str) -> "tuple[list[str], Dataset, list[Indices]]":

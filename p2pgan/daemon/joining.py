@@ -16,7 +16,6 @@ import msgspec
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, flat, merge, nested, tables_of, told_form
-from p2pgan.daemon.directory import local_of, node_settings
 from p2pgan.daemon.doctor import reach
 from p2pgan.daemon.network.client import conversation, numeric
 from p2pgan.daemon.network.keys import Keyring, any_name
@@ -150,6 +149,9 @@ def own_settings(directory: RunDirectory, node: str | None = None) -> dict[str, 
 
     The result is empty if the node shares its run directory, and has stored none of its own.
     """
+    # It imports PyTorch, which readers of logs do not need.
+    from p2pgan.daemon.directory import local_of, node_settings
+
     is_own = not directory.overlay_json.exists() and len(directory.event_files()) == 1
     if not (is_own or local_of(directory, node)) or not directory.run_toml.is_file():
         return {}

@@ -113,6 +113,7 @@ def test_every_option_explains_itself(words):
     [
         (("--help", "simulate -h", "runs", "recipes", "config", "overlay list"), SLOW),
         (("--help", "keys new", "keys new north --host localhost --out more"), {"torch"}),
+        (("--help", "data partition"), {"torch"}),
     ],
 )
 def test_quick_commands_import_nothing_slow(tmp_path, lines, unwanted):

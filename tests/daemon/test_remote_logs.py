@@ -1,6 +1,8 @@
 """Lending a log, part by part."""
 
 import random
+import subprocess
+import sys
 import threading
 import zlib
 from contextlib import contextmanager
@@ -249,3 +251,9 @@ def test_a_log_that_began_anew_is_no_continuation(elsewhere, tmp_path):
     elsewhere.answers["tcp://a:1"] = elsewhere._lending(elsewhere.logs["tcp://a:1"])
     with pytest.raises(RemoteProtocolError, match="shorter"):
         copied(tmp_path / "copy")
+
+
+@pytest.mark.slow
+def test_a_reader_of_logs_does_not_import_pytorch():
+    code = "import sys, p2pgan.daemon.remote_logs; assert 'torch' not in sys.modules"
+    subprocess.run([sys.executable, "-c", code], check=True)

@@ -3,6 +3,7 @@
 import math
 import re
 import struct
+import sys
 import time
 from array import array
 from collections import defaultdict
@@ -186,6 +187,7 @@ class EventFiles:
     PATTERN: Final = "events.out.tfevents.*.p2pgan"
 
     def __init__(self, folder: Path) -> None:
+        _import_tensorboardx()
         self._folder = folder
         self._name = self.PATTERN.replace("*", f"{time.time():.6f}")
 
@@ -203,6 +205,16 @@ class EventFiles:
                 head = Event(wall_time=new[0].wall_time, file_version="brain.Event:2")
                 file.writelines(_framed(new if file.tell() else [head, *new]))
         return sum(map(len, events.values()))
+
+
+def _import_tensorboardx() -> None:
+    """Keeps tensorboardX from importing PyTorch, which takes seconds, for a type annotation."""
+    if "torch" not in sys.modules:
+        sys.modules["torch"] = None  # type: ignore[assignment]
+        try:
+            import tensorboardX  # noqa: F401
+        finally:
+            del sys.modules["torch"]
 
 
 def _content(value: float | bytes | str) -> dict[str, Any]:

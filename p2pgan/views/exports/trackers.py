@@ -492,8 +492,6 @@ def serve(name: str, place: str, has_samples: bool) -> None:
     run. `place` is the tracker's project or folder, and `has_samples` says whether to send images.
     """
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a scheduler signals all; let the run save first
-    if name == "tensorboard":  # its writer would import torch, which takes seconds
-        sys.modules.setdefault("torch", None)  # type: ignore[arg-type]
     runs: queue.Queue[tuple[Source, threading.Event] | None] = queue.Queue()
 
     def listen() -> None:

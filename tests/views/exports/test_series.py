@@ -1,5 +1,7 @@
 """Means of a growing log."""
 
+import subprocess
+import sys
 from math import nan
 
 import numpy as np
@@ -163,3 +165,16 @@ def test_without_tensorboardx_it_says_what_to_install(run, tmp_path, monkeypatch
     monkeypatch.setattr("p2pgan.views.exports.tables.find_spec", lambda name: None)
     with pytest.raises(ConfigError, match=r"pip install 'p2pgan\[export\]'"):
         write_events(run, tmp_path / "board")
+
+
+@pytest.mark.slow
+def test_event_files_are_written_without_pytorch_and_leave_it_importable(tmp_path, write):
+    pytest.importorskip("tensorboardX")
+    write(tmp_path / "events.jsonl", [("a", NodeStarted()), *rounds("a", 1.0)])
+    code = (
+        "import sys; from pathlib import Path\n"
+        "from p2pgan.views.exports.series import write_events\n"
+        "assert write_events(Path('events.jsonl'), Path('out'))\n"
+        "assert 'torch' not in sys.modules"
+    )
+    subprocess.run([sys.executable, "-c", code], check=True, cwd=tmp_path)
