@@ -4,6 +4,7 @@ Runs with one seed should be equal in lockstep and in virtual time. If not, this
 node to differ, and whether in training or in mixing.
 """
 
+import itertools
 import math
 from collections import Counter, defaultdict
 from collections.abc import Iterator
@@ -104,10 +105,7 @@ def compare(one: Log, other: Log) -> Difference:
             for key in sorted(settings[0].keys() | settings[1].keys())
             if settings[0].get(key) != settings[1].get(key)
         },
-        results={
-            name: (value, theirs)
-            for (name, value), (_, theirs) in zip(_results(a), _results(b), strict=True)
-        },
+        results=_paired_results(a, b),
         dropped={
             reason: (a.dropped_reasons.get(reason, 0), b.dropped_reasons.get(reason, 0))
             for reason in sorted(reasons)
@@ -127,7 +125,15 @@ def _config(log: Log, rounds: _Rounds) -> dict[str, Any]:
     return {key: value for key, value in config.items() if key != RUN_TABLE}
 
 
-def _results(summary: RunSummary) -> Iterator[tuple[str, Any]]:
+def _paired_results(one: RunSummary, other: RunSummary) -> dict[str, Pair]:
+    """Returns both runs' results by name. The scores of two scorers never share a name."""
+    are_mixed = len({one.scorer, other.scorer} - {""}) > 1
+    ours, theirs = (dict(_results(run, names_scorer=are_mixed)) for run in (one, other))
+    names = itertools.chain(*zip(ours, theirs, strict=True))
+    return {name: (ours.get(name), theirs.get(name)) for name in names}
+
+
+def _results(summary: RunSummary, *, names_scorer: bool) -> Iterator[tuple[str, Any]]:
     last = summary.curves.consensus[-1] if summary.curves.consensus else None
     yield "nodes", len(summary.nodes)
     yield "rounds", summary.rounds
@@ -135,7 +141,9 @@ def _results(summary: RunSummary) -> Iterator[tuple[str, Any]]:
     yield "seconds", summary.wall_s
     for name in ("fid", "ms"):
         mean = summary.scores.get(name, {}).get("mean", math.nan)
-        yield titles_of(summary.scorer)[name].lower(), mean if math.isfinite(mean) else None
+        title = titles_of(summary.scorer)[name].lower()
+        title += f"_by_{printable(summary.scorer)}" if names_scorer else ""
+        yield title, mean if math.isfinite(mean) else None
     yield "consensus_g", last.g if last else None
     yield "consensus_d", last.d if last else None
     for name in ("sent", "received", "mixed", "discarded", "dropped", "bytes_sent"):

@@ -1,9 +1,10 @@
 """Two runs side by side, and where they parted."""
 
 import pytest
+from msgspec.structs import replace
 
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import RoundFinished, VectorDropped, VectorMixed
+from p2pgan.record.schema import RoundFinished, RunStarted, VectorDropped, VectorMixed
 from p2pgan.views.terminal.difference import compare, difference_text
 
 
@@ -87,3 +88,20 @@ def test_losses_are_told_by_reason(run, other):
     )
     assert difference.dropped == {"link is down": (1, 0)}
     assert difference.results["dropped"] == (1, 0)
+
+
+def test_the_scores_of_two_scorers_share_no_row(run, other):
+    def change(line):
+        node, body = line
+        if isinstance(body, RunStarted):
+            return node, replace(body, config=body.config | {"score": {"scorer": "dinov2"}})
+        return line
+
+    difference = compare(run, other(change))
+    assert {name: pair for name, pair in difference.results.items() if "ms" in name} == {
+        "ms_by_digits": (2.0, None),
+        "ms_by_dinov2": (None, 2.0),
+    }
+    assert {"fid_by_digits", "fid_by_dinov2"} < difference.results.keys()
+    assert compare(run, run).results["ms"] == (2.0, 2.0)
+    assert "ms by dinov2" in difference_text(difference)
