@@ -197,11 +197,13 @@ def choose_settings(request: Request, say: Say, *, fetches: bool = True) -> Reso
         has_met=bool(sites),
     )
     chosen = Resolved(run)
+    # A daemon builds its networks only once it has joined the others and changed its log.
+    is_needed = request.is_new or (daemon is not None and daemon.node != COORDINATOR)
+    if fetches and is_needed and model_kind(config.model).is_pretrained:
+        fetch_model_weights(config)
     if request.is_new:
         if not daemon and (overlay := listed_in(config.overlay)) and is_group(overlay):
             say(f"warning: only `p2pgan node start` reads the settings in {config.overlay}")
-        if fetches and model_kind(config.model).is_pretrained:
-            fetch_model_weights(config)
         with reading_progress(say):
             chosen = resolve(run, resnet.fetched if fetches else None)
         for line in (*chosen.warnings(request.title), *chosen.notes):

@@ -99,6 +99,20 @@ def test_scores_without_images_say_where_there_are_some():
         Run.open(Path("run").rename("elsewhere")).scores(Path("nowhere"))
 
 
+@pytest.mark.slow
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize("resumes", [False, True])
+def test_a_node_without_the_models_weights_stops_before_it_joins(monkeypatch, resumes):
+    config = RunConfig(dataset="own", model="joint-17-gray", score=ScoreConfig(scorer="random"))
+    charter = msgspec.structs.replace(joining.ask(), config=to_toml(config))
+    monkeypatch.setattr(joining, "ask", lambda *_, **__: charter)
+    if resumes:
+        planned(data="scans")
+    monkeypatch.setenv("P2PGAN_WEIGHTS_DIR", "nowhere")
+    with pytest.raises(ConfigError, match="cannot get the pretrained weights"):
+        planned(data="scans", resume=resumes)
+
+
 def test_a_newcomers_copy_of_the_runs_code_is_no_other_setting():
     said, theirs = [], {"model": "own-theirs-0123abcd"}
     node_plan._warn_of_own_settings({"model": "own-mine-0123abcd"}, said.append)
