@@ -19,7 +19,7 @@ from p2pgan.api.paths import data_dir
 from p2pgan.config.image_form import ANY, MASK_KEYS, SQUARE, aspect_text, ratio_of, units_of
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import SCORERS
+from p2pgan.config.scorers import RANDOM, SCORERS
 from p2pgan.config.toml import flat, tables_of, told_form
 from p2pgan.daemon import joining
 from p2pgan.daemon.meeting import READING_PATIENCE, Attendance
@@ -171,8 +171,9 @@ def _learned(
     say: Say,
 ) -> Others:
     """Returns the result of a meeting, or that of nodes which have `begun`, and warns of losses."""
+    scorer = {} if begun else _common_scorer(meeting, given, say)
     if meeting.start and begun is None:  # that generator has its form already
-        return Others(_surveys(meeting.findings, config.classes), {})
+        return Others(_surveys(meeting.findings, config.classes), scorer)
     if begun is None and meeting.unheard:
         say(f"warning: the model is chosen without the images of {names_text(meeting.unheard)}")
     if begun and own and (lost := _losses(config, given, own[0], begun.sites[0])):
@@ -185,7 +186,7 @@ def _learned(
             "warning: the sites' gray levels stand for different values, so samples have no "
             "units; if all have one kind of scan, give all nodes the same `site.window`"
         )
-    sites, form, _ = begun or Others(_surveys(meeting.findings, config.classes), {})
+    sites, form, _ = begun or Others(_surveys(meeting.findings, config.classes), scorer)
     if sites and _has_open_aspect(config):
         form["site.aspect"] = aspect = sites[0].aspect
         if _crops(config, given) and aspect != SQUARE:
@@ -194,6 +195,18 @@ def _learned(
                 "for square samples, give it to all nodes"
             )
     return Others(sites, form)
+
+
+def _common_scorer(meeting: Meeting, given: Collection[str], say: Say) -> dict[str, Any]:
+    """Returns the scorer that all take if a site lacks the default, since they must have one."""
+    is_lacking = any(site and site.lacks_scorer for site in meeting.findings.sites)
+    if not is_lacking or "score.scorer" in given:
+        return {}
+    say(
+        f"warning: this run falls back to `score.scorer={RANDOM}`, which is a coarser measure: "
+        "a site cannot get the pretrained weights of the default scorer"
+    )
+    return {"score.scorer": RANDOM}
 
 
 def _introduction(
@@ -212,7 +225,8 @@ def _introduction(
                 config = replace(config, masks=True, model=config.model.partition("-masks")[0])
         run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=own)
         with reading_progress(say):
-            alone = resolve(run, resnet.fetched).config
+            resolved = resolve(run, resnet.fetched)
+            alone = resolved.config
             # A user who has settled the classes need not tell their names.
             if is_wanted and not config.classes:
                 classes = _classes_to_tell(alone, own[0])
@@ -227,6 +241,9 @@ def _introduction(
         images = SiteImages(
             rounded_up(count), min(sides), channels > 1, has_classes, is_small=is_small
         )
+        if resolved.lost_scorer:
+            say(f"warning: this node lacks the default scorer: {resolved.lost_scorer}")
+            images = replace(images, lacks_scorer=True)
     told = "rounded number, "
     if own:
         share = round(_SHARE_STEPS * own[0].color_share) if config.site.color == "auto" else None

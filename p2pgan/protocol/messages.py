@@ -489,6 +489,8 @@ class SiteImages(msgspec.Struct, frozen=True, array_like=True):
     """10,000 times the logarithm of the median width over height, which takes only three bytes."""
     color_share: Annotated[int, msgspec.Meta(ge=0, le=120)] | None = None
     """The share of images with color in 120ths, if that and not `has_color` should decide."""
+    lacks_scorer: bool = False
+    """Whether it cannot get the default scorer's weights, so that all must do without them."""
 
 
 _Code = Annotated[str, msgspec.Meta(max_length=32, pattern=r"\A[0-9a-f-]*\Z")]

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from p2pgan.api.other_sites import _introduction, _losses, _surveys, check_classes
+from p2pgan.api.other_sites import _introduction, _learned, _losses, _surveys, check_classes
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images.sources import Survey
 from p2pgan.errors import ConfigError
@@ -121,3 +121,22 @@ def test_a_node_trains_although_its_test_images_are_of_a_class_that_it_leaves_ou
     sizes = {"a": (LEAST, 1), "b": (LEAST, 1), "rare": (3, 1)}
     given = written(tmp_path / "site.npz", sizes, np.random.default_rng(0))
     assert len(prepare(in_run(given, "ab"), tmp_path).shards["0"]) == 2 * LEAST
+
+
+@pytest.mark.parametrize("is_lacking", [False, True])
+def test_all_sites_do_without_the_default_scorer_if_one_lacks_it(tmp_path, monkeypatch, is_lacking):
+    def fetched(file, name):
+        if is_lacking and name == "efficientnet":
+            raise ConfigError(message="no such file", at=name)
+
+    monkeypatch.setattr("p2pgan.gan.scoring.resnet.fetched", fetched)
+    given = written(tmp_path / "site.npz", {"b": (30, 1)}, np.random.default_rng(0))
+    del given["score.scorer"]
+    images, _, said = introduced(given)
+    assert ("no such file" in said) == is_lacking
+    meeting = Meeting("a", "ab", SiteImages(64, 17, has_color=False, has_classes=False), ())
+    meeting.findings = replace(meeting.findings, sites=(meeting.findings.sites[0], images))
+    form = _learned(RunConfig(), (), [], meeting, None, print).form
+    assert form.get("score.scorer") == ("random" if is_lacking else None)
+    chosen = _learned(RunConfig(), ["score.scorer"], [], meeting, None, print).form
+    assert "score.scorer" not in chosen
