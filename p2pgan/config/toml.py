@@ -212,6 +212,9 @@ def _keys() -> tuple[str, ...]:
 def unknown_key(key: str, at: str) -> ConfigError:
     """Returns the error for an unknown key, with the nearest known key as its hint."""
     hint = GONE.get(key) or nearest(key, keys()) or "run `p2pgan config` to list every key"
+    if key in keys():  # as one name, such as a quoted key in TOML
+        table, _, inner = key.rpartition(".")
+        hint = f"give `{inner}` inside the table `{table}`"
     return ConfigError(expected="a known configuration key", got=f"`{key}`", at=at, hint=hint)
 
 

@@ -1,7 +1,7 @@
 import pytest
 
 from p2pgan.api.sources import Sources
-from p2pgan.config.toml import fitted, typed_value, value_of
+from p2pgan.config.toml import config_from, fitted, typed_value, value_of
 from p2pgan.errors import ConfigError
 
 
@@ -77,3 +77,10 @@ def test_numbers_in_a_list_of_texts_keep_their_spelling():
 def test_backslashes_of_a_path_are_no_escapes():
     with pytest.raises(ConfigError, match="two backslashes"):
         fitted({"dataset": typed_value("dataset", r'"folder:C:\new\train"', "--set")})
+
+
+@pytest.mark.parametrize("key", ["train.loss", "daemon.readers"])
+def test_a_dotted_key_as_one_name_is_sent_to_its_table(key):
+    table, inner = key.split(".")
+    with pytest.raises(ConfigError, match=f"give `{inner}` inside the table `{table}`"):
+        config_from({key: "x"}, at="arguments")
