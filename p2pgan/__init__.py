@@ -29,7 +29,7 @@ from p2pgan.errors import RecordError as RecordError
 from p2pgan.errors import RemoteProtocolError as RemoteProtocolError
 from p2pgan.errors import TransportError as TransportError
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 
 if TYPE_CHECKING:
     from p2pgan.api.comparison import Comparison as Comparison

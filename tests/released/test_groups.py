@@ -55,7 +55,7 @@ def test_a_node_finds_its_id_and_its_settings_in_the_group_file(tmp_path):
     assert (plan.node, plan.config.dataset, plan.config.iterations) == ("b", "digits", 40)
 
 
-@pytest.mark.parametrize("version", ["0.6.0", "0.7.0"])
+@pytest.mark.parametrize("version", ["0.6.0", "0.7.0", "0.8.0"])
 def test_the_sites_lines_give_the_same_keys(version, tmp_path):
     unpack(f"{version}-sites", tmp_path)
     done("overlay new --sites group/sites.txt --out now.json")

@@ -11,7 +11,7 @@ from tests.docs.terminal import done
 from tests.released.archives import unpack
 
 
-@pytest.fixture(autouse=True, params=["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@pytest.fixture(autouse=True, params=["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
 def _stored(request, tmp_path, monkeypatch):
     unpack(f"{request.param}-sites", tmp_path)
     monkeypatch.chdir(tmp_path)

@@ -84,7 +84,7 @@ def contents(folder: Path) -> dict[Path, bytes]:
 
 def test_every_archive_with_a_run_has_its_readings():
     archives = {path.name.removesuffix(".tar.xz") for path in HERE.glob("*.tar.xz")}
-    assert archives >= READINGS.keys() >= {f"0.{minor}.0" for minor in range(1, 8)}
+    assert archives >= READINGS.keys() >= {f"0.{minor}.0" for minor in range(1, 9)}
 
 
 @pytest.mark.sampled
