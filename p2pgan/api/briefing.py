@@ -82,7 +82,8 @@ class Forecast(NamedTuple):
 
     def _pace(self, done: int) -> tuple[int, float]:
         """Returns the iterations that are left at the measured pace, and the factor of the rest."""
-        first, factor = self.plan.model.family.slowdown(self.plan.config)
+        plan = self.plan
+        first, factor = plan.model.family.slowdown(plan.config, plan.first_vectors["G"])
         return max(0, first - done), factor
 
     def lines_in(self, minutes: float, done: int = 0, start_s: float | None = None) -> list[str]:

@@ -1,12 +1,14 @@
 """What a run says before it trains."""
 
 import re
+from unittest.mock import Mock
 
 import pytest
 
 from p2pgan.api.briefing import Forecast
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.gan.joint import critic
+from p2pgan.gan.sites.groups import AGE_UNIT, SizeTable
 from tests.gan.sites.plans import plan_of
 from tests.sites import write_shaded
 
@@ -68,6 +70,28 @@ def test_the_traffic_of_a_timed_run_is_given_as_a_bound(sites, length, expected)
 def test_the_forecast_counts_the_slower_iterations(sites, monkeypatch, done, iterations, seconds):
     forecast = Forecast(plan_of(sites), 0.1)
     family = type(forecast.plan.model.family)
-    monkeypatch.setattr(family, "slowdown", lambda self, config: (100, 2.0))
+    monkeypatch.setattr(family, "slowdown", lambda *_: (100, 2.0))
     assert forecast.seconds(iterations, done) == pytest.approx(seconds)
     assert forecast.fitting(seconds, done) == pytest.approx(iterations)
+
+
+def continued(sites, age):
+    """Returns the plan of a run that begins with a generator of so many iterations."""
+    plan = plan_of(sites, batch_size=3)
+    generator = plan.random_vectors["G"].clone()
+    plan.model.family.site_table(generator).age.fill_(age / AGE_UNIT)
+    vars(plan).update(given_vectors={"G": generator})
+    vars(plan).pop("first_vectors", None)
+    return plan
+
+
+@pytest.mark.parametrize(("left", "slower"), [(500, 0), (60, 40), (-500, 100)])
+def test_the_forecast_counts_the_iterations_of_the_generator_to_begin_with(sites, left, slower):
+    forecast = Forecast(continued(sites, critic.START // 3 - left), 1.0)
+    assert forecast.seconds(100) == pytest.approx(100 + slower * (critic.SLOWDOWN - 1))
+
+
+def test_the_trial_of_an_old_generator_leaves_out_the_second_critic(sites, monkeypatch):
+    monkeypatch.setattr(critic.Critic, "study", study := Mock())
+    Forecast.of(continued(sites, critic.START))
+    study.assert_not_called()

@@ -29,6 +29,7 @@ def half_a_second(monkeypatch):
     """An iteration of all nodes keeps two threads busy for a quarter of a second."""
     experiment = SimpleNamespace(round_nodes=4, threads=2, exchange_every=10, config=None)
     experiment.model = model("mlp-digits")
+    experiment.first_vectors = {"G": None}
     forecast = Forecast(experiment, 0.25)
     monkeypatch.setattr(comparing, "_forecast", lambda run: forecast)
     return forecast

@@ -148,14 +148,16 @@ class JointFamily(Family):
             self.site_table(generator_V).age.clamp_(min=WARM_UP / AGE_UNIT)
 
     def skip_start(self, cohort: Cohort) -> None:
-        super().skip_start(cohort)
+        for generator_V in cohort.vectors["G"]:  # an older one would begin the second critic
+            self.site_table(generator_V).age.fill_(WARM_UP / AGE_UNIT)
         cast(JointTask, cohort.task).skip_early_steps()
 
-    def slowdown(self, config: RunConfig) -> tuple[int, float]:
+    def slowdown(self, config: RunConfig, generator_V: Tensor) -> tuple[int, float]:
         if not has_critic(config):
             return 0, 1.0
         batch = config.batch_size or self.model.batch_size
-        return 0 if config.start_from else critic.START // batch, critic.SLOWDOWN
+        left = critic.START // batch - self.site_table(generator_V).iterations()
+        return max(0, left), critic.SLOWDOWN
 
     def probe(self, generator_V: Tensor) -> Tensor:
         """Returns images, since Shampoo magnifies rounding in directions that no image shows."""

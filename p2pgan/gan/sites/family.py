@@ -123,8 +123,11 @@ class Family:
         """Makes the next iterations of a new cohort take as long as later ones, to time them."""
         self.skip_warm_up(cohort)
 
-    def slowdown(self, config: RunConfig) -> tuple[int, float]:
-        """Returns the iteration from which a run is slower than that trial, and by what factor."""
+    def slowdown(self, config: RunConfig, generator_V: Tensor) -> tuple[int, float]:
+        """Returns the iteration from which a run is slower than that trial, and by what factor.
+
+        The run begins with `generator_V`.
+        """
         return 0, 1.0
 
     def probe(self, generator_V: Tensor) -> Tensor:
