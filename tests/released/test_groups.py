@@ -71,8 +71,9 @@ def test_a_group_from_before_editions_goes_on_with_a_next_one(tmp_path, monkeypa
     assert "ff3d78c6dadce2be" in done("logs summary run-a/earlier/edition-1")
 
 
-def test_both_editions_of_a_group_open(tmp_path):
-    unpack("0.7.0-sites", tmp_path)
+@pytest.mark.parametrize("version", ["0.7.0", "0.8.0"])
+def test_both_editions_of_a_group_open(version, tmp_path):
+    unpack(f"{version}-sites", tmp_path)
     done("sample group/run-a --count 4 --out second.npy")
     done("sample group/run-a/earlier/edition-1 --count 4 --out first.npy")
     stored = np.load("group/run-a.npy")

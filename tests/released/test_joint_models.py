@@ -10,10 +10,13 @@ from p2pgan.results.saved import Run
 from tests.docs.terminal import done
 from tests.released.archives import unpack
 
+WITH_STUDIES = ["0.4.0", "0.5.0", "0.6.0", "0.7.0"]
+RELEASES = [*WITH_STUDIES, "0.8.0"]
 
-@pytest.fixture(autouse=True, params=["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
-def _stored(request, tmp_path, monkeypatch):
-    unpack(f"{request.param}-sites", tmp_path)
+
+@pytest.fixture(autouse=True)
+def _stored(release, tmp_path, monkeypatch):
+    unpack(f"{release}-sites", tmp_path)
     monkeypatch.chdir(tmp_path)
 
 
@@ -23,7 +26,10 @@ def clocks_in(folder, node):
     return [round(clock) for clock in site_table.clocks().values()]
 
 
-@pytest.mark.parametrize("folder", ["run", "study"])
+@pytest.mark.parametrize(
+    ("release", "folder"),
+    [(one, "run") for one in RELEASES] + [(one, "study") for one in WITH_STUDIES],
+)
 def test_the_samples_are_the_same(folder):
     done(f"sample {folder} --count 4 --out now.npy")
     stored = np.load(f"{folder}.npy")
@@ -34,6 +40,7 @@ def test_the_samples_are_the_same(folder):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize("release", RELEASES)
 def test_the_run_resumes():
     assert clocks_in("run", "0") == [8, 8]
     done("train images/a images/b --resume run -i 12")
