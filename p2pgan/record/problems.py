@@ -168,6 +168,10 @@ def warnings_of(problems: Iterable[Problem]) -> list[str]:
 # Words the outcome of a run, as all commands and views tell it.
 
 
+_BEFORE_SITES: Final = {"disagrees": " of | whether ", "unlike_masks": " generated for "}
+"""The words before a site in the problems that quote classes or labels, which may be numbers."""
+
+
 def with_names(outcome: RunOutcome, names: Mapping[str, str]) -> RunOutcome:
     """Returns an outcome that calls the sites by name, where `names` gives any."""
 
@@ -175,9 +179,9 @@ def with_names(outcome: RunOutcome, names: Mapping[str, str]) -> RunOutcome:
         return [names.get(node, node) for node in nodes]
 
     def renamed(problem: Problem) -> Problem:
-        # Only the problem's own nodes, since a class may be called like a node.
         own = {f"`{node}`": f"`{names.get(node, node)}`" for node in problem.nodes}
-        text = re.sub(r"`[^`]*`", lambda word: own.get(word[0], word[0]), problem.text)
+        quoted = f"({_BEFORE_SITES.get(problem.code, '')})(`[^`]*`)"
+        text = re.sub(quoted, lambda word: word[1] + own.get(word[2], word[2]), problem.text)
         return replace(problem, nodes=named(problem.nodes), text=text)
 
     return replace(

@@ -1,5 +1,6 @@
 """The lines with which every command tells an outcome."""
 
+import random
 from pathlib import Path
 
 import pytest
@@ -7,13 +8,14 @@ from msgspec.structs import replace
 
 from p2pgan.record.problems import (
     KINDS,
+    disagreement_text,
     next_command,
     outcome_lines,
     warnings_of,
     with_names,
     worded,
 )
-from p2pgan.record.schema import Problem, RunOutcome
+from p2pgan.record.schema import Disagreement, Problem, RunOutcome
 
 OUTCOME = RunOutcome(
     state="finished",
@@ -88,3 +90,17 @@ def test_no_problem_begins_with_a_number_that_reads_as_a_count():
     problems = [Problem(code="left_early", nodes=[one], text=f"`{one}` was absent") for one in "2b"]
     texts = [problem.text for problem in worded(worded(problems))]
     assert texts == ["node `2` was absent", "`b` was absent"]
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_class_or_a_label_that_is_called_like_its_site_keeps_its_number(seed):
+    site, other, *classes = random.Random(seed).choices("01", k=4)
+    found = Disagreement(site=site, others=[f"{other}b"], reason="labels", classes=dict([classes]))
+    masks = "the masks that are generated for `{}` are unlike its own: `0` is rare, `1` is small"
+    problems = [
+        Problem(code="disagrees", nodes=[site], text=disagreement_text(found)),
+        Problem(code="unlike_masks", nodes=[site], text=masks.format(site)),
+    ]
+    named = with_names(replace(OUTCOME, problems=problems), {site: "south"})
+    expected = [disagreement_text(found, {site: "south"}), masks.format("south")]
+    assert [one.text for one in named.problems] == expected
