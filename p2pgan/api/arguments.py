@@ -129,7 +129,7 @@ def _with_data(
     try:
         return name, *settings_of(data, is_own=is_own, is_exact=is_exact)
     except DataError as error:
-        others = model(name).others if is_users(name) and is_streamed(data) else ()
+        others = model(name).others if is_users(name or "") and is_streamed(data) else ()
         for other in (register() for register in others):
             if task_of(other) == "own":
                 warn(f"the data are trained on as they are, since they are not images: {error}")
