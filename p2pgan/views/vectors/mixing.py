@@ -397,10 +397,15 @@ class MixingAnalysis:
     def _rounds_of_gap(self) -> int:
         """Returns the number of rounds, a power of 2, from which to estimate the spectral gap.
 
-        It is the largest after which differences between nodes still exceed floating-point noise.
+        It is the largest after which differences between nodes still exceed floating-point noise,
+        unless those rounds have not joined all nodes: two rounds of pairs make four nodes equal,
+        while one alone has no gap.
         """
         rounds, played = 1, self.lineage.last_round - self._window.start + 1
-        while 2 * rounds <= played and left(self.lineage.matrix(2 * rounds)) > LEAST_SHARE:
+        matrix = self.lineage.matrix
+        while 2 * rounds <= played and (
+            left(matrix(2 * rounds)) > LEAST_SHARE or spectral_gap(matrix(rounds)) == 0
+        ):
             rounds *= 2
         return rounds
 

@@ -78,6 +78,19 @@ def test_what_is_told_of_a_run(logged):
     assert mixing.notes == []
 
 
+@pytest.mark.parametrize("seed", range(6))
+def test_pairs_that_reach_the_exact_mean_have_a_gap(logged, seed):
+    matchings, records = (("ab", "cd"), ("ac", "bd"), ("ad", "bc")), []
+    for round_, drawn in enumerate(np.random.default_rng(seed).integers(3, size=16), 1):
+        ways = [way for a, b in matchings[drawn] for way in (f"{a}>{b}", f"{b}>{a}")]
+        records += [sent(way, round_) for way in ways]
+        records += [mixed(way, round_, 0.5) for way in ways]
+        records += [finished(node, round_) for node in "abcd"]
+    mixing = only(mixing_of(logged(records, nodes=4)))
+    np.testing.assert_allclose(mixing.w_NN, 0.25)
+    assert mixing.gap > 0.98
+
+
 def test_a_node_that_never_exchanged_has_reached_nobody_even_in_a_single_round(logged):
     assert only(mixing_of(logged(pairs(1)))).reach["c"] is None
 
