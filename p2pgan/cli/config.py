@@ -220,12 +220,12 @@ def print_recipes(*, as_json: bool) -> None:
         print_json(built_in()["recipes"])
         return
     for about in built_in()["recipes"]:
-        nodes = ", ".join(map(str, about["nodes"]))
+        grid = f"{about['runs']} runs of {', '.join(map(str, about['nodes']))} nodes"
         model = about["model"] or f"the usual model of {about['dataset']}"
-        name = about["name"]
-        typer.echo(f"{name}: {about['about']}")
-        typer.echo(
-            f"    {model}, {about['iterations']:,} iterations; "
-            f"{about['simulated_nodes']} nodes in `p2pgan simulate {name}`; "
-            f"{about['runs']} runs of {nodes} nodes in `p2pgan compare {name}`"
+        lines = (
+            about["about"],
+            f"trains: {model}, for {about['iterations']:,} iterations",
+            f"simulate: {about['simulated_nodes']} nodes; compare: {grid}",
         )
+        typer.echo("\n".join([about["name"], *(_wrapped(line, "    ") for line in lines), ""]))
+    typer.echo("Run one with `p2pgan simulate NAME`, or its grid with `p2pgan compare NAME`.")

@@ -127,19 +127,20 @@ def _echo_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     from rich.table import Table
     from rich.text import Text
 
-    rows = list(rows)
-    if len(rows) > WRAPPED_ROWS_MAX:
-        cells = [list(map(printable, row)) for row in (columns, *rows)]
+    cells = [list(map(printable, row)) for row in (columns, *rows)]
+    if len(cells[1:]) > WRAPPED_ROWS_MAX:
         widths = [min(PADDING_MAX, max(map(len, column))) for column in zip(*cells, strict=True)]
         typer.echo("\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in cells))
         return
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
-    for column in columns:
-        table.add_column(Text(printable(column)), overflow="fold", no_wrap=column == "measure")
-    for row in rows:
+    for column in zip(*cells, strict=True):
+        # A number or a name that is broken over two lines reads as two.
+        longest = max(map(len, " ".join(column).split()))
+        table.add_column(Text(column[0]), overflow="fold", min_width=min(longest, PADDING_MAX))
+    for row in cells[1:]:
         # Users choose the ids, so they must not be read as markup.
-        table.add_row(*(Text(printable(cell), overflow="fold") for cell in row))
-    Console().print(table)
+        table.add_row(*(Text(cell, overflow="fold") for cell in row))
+    Console().print(table, crop=False)
 
 
 app = group("Make, inspect and convert overlays, the graphs of peers.")

@@ -14,6 +14,7 @@ plain values, so that results stay reproducible, unless the recipe says `default
 """
 
 import itertools
+import os
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import cached_property
@@ -38,7 +39,7 @@ from p2pgan.config.toml import (
 )
 from p2pgan.config.values import check
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.errors import ConfigError, nearest, unknown_name
 from p2pgan.mixing.algorithms import ALGORITHMS, PERIODS, Algorithm, algorithm
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.seeds import EVERYONE, stream
@@ -432,5 +433,11 @@ def recipe(name: str) -> Recipe:
     if name.endswith(".toml"):
         return Recipe(Path(name))
     if name not in names():
-        raise unknown_name(ConfigError, "a recipe", name, names(), "RECIPE")
+        of_folder = "give a folder of images with `--data`"
+        raise ConfigError(
+            expected="a recipe that `p2pgan recipes` lists, or a `.toml` file",
+            got=f"`{name}`",
+            at="RECIPE",
+            hint=of_folder if os.path.isdir(name) else nearest(name, names()),
+        )
     return Recipe(FOLDER / f"{name}.toml")

@@ -202,3 +202,12 @@ def test_stats_warn_once_of_an_invalid_property(name, value, tmp_path, monkeypat
     (said,) = notes
     assert f"`{name}`" in said
     assert "edge `a` - `b`" in said
+
+
+@pytest.mark.parametrize("width", [10, 40, 60])
+def test_a_narrow_terminal_breaks_no_number_and_no_name(width, monkeypatch):
+    def words(columns):
+        monkeypatch.setenv("COLUMNS", str(columns))
+        return sorted(done("stats", "ring", "complete", "two-clusters-10").replace("─", "").split())
+
+    assert words(width) == words(200)

@@ -15,12 +15,14 @@ from p2pgan.errors import ConfigError
 
 def test_the_list_has_every_recipe_and_its_size(capsys):
     print_recipes(as_json=False)
-    lines = capsys.readouterr().out.splitlines()
-    assert [line.partition(":")[0] for line in lines[::2]] == names()
-    assert lines[2 * names().index("gossip-scaling") + 1].endswith(
-        "20,000 iterations; 10 nodes in `p2pgan simulate gossip-scaling`; "
-        "39 runs of 1, 2, 10, 100 nodes in `p2pgan compare gossip-scaling`"
+    text = capsys.readouterr().out
+    *entries, usage = text.split("\n\n")
+    assert [entry.splitlines()[0] for entry in entries] == names()
+    assert entries[names().index("gossip-scaling")].endswith(
+        "20,000 iterations\n    simulate: 10 nodes; compare: 39 runs of 1, 2, 10, 100 nodes"
     )
+    assert "`p2pgan simulate NAME`" in usage
+    assert max(map(len, text.splitlines())) <= 80
 
 
 def test_json_is_one_document(capsys):
@@ -49,6 +51,16 @@ def test_without_a_name_there_is_none():
 def test_an_unknown_one_is_told_the_nearest():
     with pytest.raises(ConfigError, match="did you mean `quickstart`"):
         recipe_layers("quickstrat")
+
+
+def test_an_unknown_one_is_told_where_the_list_is():
+    with pytest.raises(ConfigError, match="that `p2pgan recipes` lists"):
+        recipe_layers("nothing")
+
+
+def test_a_folder_in_place_of_one_is_told_its_option(tmp_path):
+    with pytest.raises(ConfigError, match="images with `--data`"):
+        recipe_layers(str(tmp_path))
 
 
 def test_a_printed_recipe_works_as_a_file(tmp_path):
