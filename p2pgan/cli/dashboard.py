@@ -97,7 +97,7 @@ def dashboard(
 
     Example: p2pgan dashboard runs/demo
 
-    Example: p2pgan dashboard --member tcp://10.0.0.3:5550 --keys watcher
+    Example: p2pgan dashboard --member tcp://10.0.0.3:5550 --keys watch
     """
     from threading import Thread
 

@@ -21,6 +21,8 @@ _MISTAKEN = {
 """Hints for options of other tools, for which the most similar name would mislead."""
 
 _OTHER_WORDS = {
+    "help": "`p2pgan --help` lists the commands, and each has its own `--help`",
+    "resume": "give `--resume` to the command that began the run, as in `p2pgan train --resume`",
     "study": "institutions train together as a group, which `p2pgan overlay new` makes",
     "topology": "`p2pgan overlay` makes and inspects the graph of peers",
 }

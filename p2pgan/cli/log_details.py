@@ -206,8 +206,9 @@ def path(
     """Trace one transfer of model weights from sender to receiver.
 
     Shows when the weights were sent and received, and whether they were used or why they were not.
+    Quote an id that contains `>`, as those of a simulation in lockstep do.
 
-    Example: p2pgan logs path runs/demo 3.78ad7a14.19
+    Example: p2pgan logs path runs/demo "3.GD.3>0"
     """
     import msgspec
 

@@ -207,7 +207,7 @@ def fetch(
     For a gossip run, give the address of any one node. For a run with a coordinator, give those of
     all nodes. Each node must list you in its setting `daemon.readers`.
 
-    Example: p2pgan logs fetch tcp://10.0.0.3:5550 --keys watcher --follow
+    Example: p2pgan logs fetch tcp://10.0.0.3:5550 --keys watch --follow
     """
     mirror = mirror_of(members, keys)
     typer.echo(str(mirror.copy(out)))

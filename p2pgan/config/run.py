@@ -55,7 +55,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
     """The algorithm by which nodes train together. On the command line it may also be your own,
     `FILE.py:NAME`."""
     nodes: Annotated[int | None, SOME] = None
-    """Number of nodes; `None`: as many as the overlay file has, or else 10."""
+    """Number of nodes; `None`: as many as the overlay file has, or else 10. Of a file or graph
+    with more nodes, the run takes the first ones."""
     overlay: Annotated[str, LOCAL] = "complete"
     """The graph that connects the nodes: a family such as `watts-strogatz:4,0.1`, a name from
     `p2pgan overlay list`, or a file."""

@@ -66,6 +66,8 @@ def test_rows_hold_plain_values(run):
     assert len(run.events("scores")) == len(run.scores)
     with pytest.raises(ConfigError, match="did you mean `scores`"):
         run.events("score")
+    with pytest.raises(ConfigError, match="a kind of record"):
+        run.events(["scores"])
 
 
 def test_open_gives_a_comparison_and_changes_nothing(tmp_path):

@@ -56,7 +56,13 @@ def test_python_users_read_the_arguments_for_the_options_in_an_error():
 
 
 @pytest.mark.parametrize(
-    ("line", "meant"), [("study join --wait", "overlay new"), ("topology list", "overlay")]
+    ("line", "meant"),
+    [
+        ("study join --wait", "overlay new"),
+        ("topology list", "overlay"),
+        ("help", "--help"),
+        ("resume run", "train --resume"),
+    ],
 )
 def test_another_word_for_a_command_gets_a_hint(line, meant):
     result = CliRunner().invoke(app, line.split())

@@ -107,6 +107,7 @@ def ports_of(directory: RunDirectory) -> dict[str, int]:
                 message="cannot resume a run that `p2pgan up` did not start: this node has "
                 + (f"the address `{address}`, not one at 127.0.0.1" if address else "no address"),
                 at=f"node `{node}` of {directory.overlay_json}",
+                hint=f"resume it with `p2pgan {'node start' if address else 'simulate'} --resume`",
             )
         ports[node] = int(local["port"])
     return ports

@@ -47,7 +47,7 @@ def events(log: Log, kinds: tuple[str, ...]) -> list[Row]:
         ConfigError: for an unknown kind.
     """
     for kind in kinds:
-        if kind not in schema.KINDS:
+        if str(kind) not in schema.KINDS:
             raise unknown_name(ConfigError, "a kind of record", str(kind), schema.KINDS, "events")
     return [
         {"time_s": time_s, "node": record.node or None, "kind": record.kind}

@@ -459,7 +459,7 @@ def _unknown(log: Log, exchange: str) -> RecordError:
             same = sum(takewhile(bool, map(str.__eq__, known, exchange)))
             if same > length:
                 near, length = known, same
-    like = f"did you mean `{printable(near)}`? " if near else ""
+    like = f"did you mean `{printable(shell_word(near))}`? " if near else ""
     return RecordError(
         expected="the id of a weight transfer in this log",
         got=f"`{printable(exchange)}`",

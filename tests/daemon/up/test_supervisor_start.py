@@ -73,7 +73,7 @@ def test_a_run_keeps_its_name_wherever_it_lies(tmp_path):
 
 
 def test_a_run_without_addresses_is_no_run_of_daemons(tmp_path):
-    with pytest.raises(RecordError, match="p2pgan up"):
+    with pytest.raises(RecordError, match=r"`p2pgan up`.*`p2pgan simulate --resume`"):
         ports_of(begun(tmp_path, []))
 
 

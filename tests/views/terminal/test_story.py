@@ -189,3 +189,10 @@ def test_an_unknown_id_is_an_error_with_the_nearest(run):
         way_of(run, "b3")
     with pytest.raises(RecordError, match=r"\(hint: list ids with `p2pgan logs tail "):
         way_of(run, "x")
+
+
+def test_a_suggested_id_is_quoted_for_the_shell(tmp_path, write):
+    path = tmp_path / "events.jsonl"
+    write(path, [("a", VectorSent(peer="b", exchange="1.G.a>b", **VECTOR))])
+    with pytest.raises(RecordError, match=r"did you mean `'1\.G\.a>b'`"):
+        way_of(path, "1.G.a")  # what a shell leaves of it
