@@ -14,7 +14,7 @@ from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.promise import notice
 from p2pgan.plan.reading import has_own
-from p2pgan.plan.scoring_time import CLOSING_SCORINGS, sample_s
+from p2pgan.plan.scoring_time import CLOSING_SCORINGS, sample_s, scoring_s
 from p2pgan.plan.traffic_formulas import communication
 from p2pgan.record.verdict import too_short
 from p2pgan.results.gaps import shortness
@@ -113,8 +113,11 @@ class Forecast(NamedTuple):
         plan, config = self.plan, self.plan.config
         is_timed = config.minutes and not iterations
         whole = math.ceil(self.fitting(plan.limit_s)) if is_timed else config.iterations
+        # The iterations that fit into a time limit already leave room for the scores.
+        is_limited = config.minutes or iterations
+        scores_s = 0.0 if is_limited else scoring_s(plan, is_one_node=self.is_one_node)
         iterations = iterations or whole
-        total_s, shape = self.seconds(iterations, done), plan.model.image_shape
+        total_s, shape = self.seconds(iterations, done) + scores_s, plan.model.image_shape
         size = " x ".join(map(str, shape[1:]))
         is_supervised = plan.model.step == "own" and plan.model.objective is not None
         kind = ""

@@ -510,11 +510,17 @@ class Plan(ABC):
         rehearsed = rounds(draw, self.overlay.neighbor_indices(), rng)
         return max(rehearsed, _AVERAGING_MIN) if self.config.final == "average" else rehearsed
 
+    @property
+    def score_every(self) -> int:
+        """The rounds between scores; 0 if no round but the last is scored by its number."""
+        score = self.config.score
+        if score.every is not None:
+            return score.every
+        return 0 if self.timed_scores else max(1, round(self.rounds / score.times))
+
     def is_scored(self, round_: int) -> bool:
         """Whether generators are scored after `round_` (counted from 1). The last always is."""
-        every = self.config.score.every
-        if every is None:
-            every = 0 if self.timed_scores else max(1, round(self.rounds / self.config.score.times))
+        every = self.score_every
         return round_ >= self.rounds or (every > 0 and round_ % every == 0)
 
 

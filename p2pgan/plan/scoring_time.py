@@ -36,6 +36,21 @@ def sample_s(plan: LoadedPlan) -> float:
     return (time.thread_time() - start_s) / _TIMED_IMAGES * len(plan.generators)
 
 
+def scoring_s(plan: LoadedPlan, *, is_one_node: bool) -> float:
+    """Returns the seconds that all scores take on this machine, in a run without a time limit."""
+    if not plan.scoring.can_score:
+        return 0.0
+    earlier = (plan.rounds - 1) // plan.score_every if plan.score_every else 0
+    samples = (earlier + CLOSING_SCORINGS) * plan.config.score.samples
+    return samples * sample_s(plan) / _at_once(plan, is_one_node)
+
+
+def _at_once(plan: LoadedPlan, is_one_node: bool) -> int:
+    """Returns how many generators are scored side by side."""
+    generators = len(plan.generators)
+    return generators if is_one_node else min(plan.threads, generators)
+
+
 def scores_in_time(
     score: ScoreConfig,
     each_s: float,
@@ -72,8 +87,8 @@ def fewer_scorings(
     Args:
         is_one_node: whether this machine runs only one of the nodes.
     """
-    score, generators = plan.config.score, len(plan.generators)
+    score = plan.config.score
     if "score.times" in given or not (plan.scoring.can_score or score.shared):
         return {}
-    at_once = generators if is_one_node else min(plan.threads, generators)
-    return scores_in_time(score, sample_s(plan) / at_once, limit_s, given, closing=0)
+    each_s = sample_s(plan) / _at_once(plan, is_one_node)
+    return scores_in_time(score, each_s, limit_s, given, closing=0)

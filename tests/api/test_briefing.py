@@ -9,6 +9,7 @@ from p2pgan.api.briefing import Forecast
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.joint import critic
 from p2pgan.gan.sites.groups import AGE_UNIT, SizeTable
+from p2pgan.plan import scoring_time
 from tests.gan.sites.plans import plan_of
 from tests.sites import write_shaded
 
@@ -73,6 +74,17 @@ def test_the_forecast_counts_the_slower_iterations(sites, monkeypatch, done, ite
     monkeypatch.setattr(family, "slowdown", lambda *_: (100, 2.0))
     assert forecast.seconds(iterations, done) == pytest.approx(seconds)
     assert forecast.fitting(seconds, done) == pytest.approx(iterations)
+
+
+@pytest.mark.parametrize("every", [None, 0, 1, 3, 5])
+@pytest.mark.parametrize("is_one_node", [False, True])
+def test_the_forecast_counts_the_scores(sites, monkeypatch, every, is_one_node):
+    monkeypatch.setattr(scoring_time, "sample_s", lambda _: 0.4)
+    length = {"iterations": 100, "exchange_every": 10, "engine__threads": 2}
+    plan = plan_of(sites, score__every=every, score__samples=10, **length)
+    scorings = sum(map(plan.is_scored, range(1, 10))) + scoring_time.CLOSING_SCORINGS
+    seconds = 10 + scorings * (1 if is_one_node else 2)
+    assert f"about {seconds} s for 100" in " ".join(Forecast(plan, 0.1, is_one_node).lines())
 
 
 def continued(sites, age):
