@@ -273,7 +273,7 @@ def with_room(plan: LoadedPlan, count: int) -> LoadedPlan:
 def _fits(plan: LoadedPlan, count: int, batch: int) -> bool:
     try:
         cohort = _on(plan.device, plan, {"batch_size": batch}).cohort([*plan.shards][:count])
-        plan.model.family.skip_start(cohort)
+        plan.model.family.skip_to_peak(plan.config, cohort)
         cohort.train(1, next(iter(cohort.blocks)))
     except (RuntimeError, P2PGanError) as error:
         cause = error.__context__ if isinstance(error, P2PGanError) else error

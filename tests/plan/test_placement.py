@@ -14,12 +14,15 @@ from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.hardware import products_in
+from p2pgan.gan.joint.critic import Critic
 from p2pgan.gan.players import Adam
 from p2pgan.plan import device_check, placement
 from p2pgan.plan.placement import placement_of, spread_lines
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, records_of
+from tests.gan.sites.plans import plan_of
 from tests.gpu import stand_in
+from tests.sites import write_shaded
 
 SMALL = {"nodes": 2, "iterations": 2, "score": {"samples": 8, "times": 1}}
 PRODUCTS = ("baddbmm", "bmm", "addmm", "mm", "matmul", "__matmul__", "linear", "conv2d")
@@ -128,6 +131,23 @@ def test_a_lack_of_memory_names_a_batch_that_fits(monkeypatch, room):
             assert prepare(config("cuda", batch_size=batch), Path()).device.type == "cuda"
         else:
             assert "no batch fits" in caught.value.hint
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_the_room_is_tried_with_the_second_critic_although_it_begins_late(monkeypatch, tmp_path):
+    attached = Critic.attached
+
+    def limited(critic, images, glance):
+        if len(images) > 2:
+            raise torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 1 GiB.")
+        return attached(critic, images, glance)
+
+    monkeypatch.setattr(Critic, "attached", limited)
+    monkeypatch.setattr(device_check, "fault_of", lambda *_: "")
+    write_shaded(tmp_path / "north", "dark", 24, side=16)
+    with stand_in(is_checked=True), pytest.raises(ConfigError, match="too little") as caught:
+        plan_of(f"sites:{tmp_path}", model="joint-16-gray", device="cuda", batch_size=4)
+    assert "`--batch-size 2` fits" in caught.value.hint
 
 
 @pytest.mark.parametrize("kind", ["cuda", "mps"])

@@ -98,7 +98,9 @@ class Critic:
         "transports": "_transports",
     }
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_trial: bool = False) -> None:
+        self._is_trial = is_trial
+        """Whether it studies as few images as it may, and pulls from the first iteration."""
         self._labels: list[int] = []
         """The classes that have a mean."""
         self._studied = self._seen = 0
@@ -110,7 +112,7 @@ class Critic:
 
     @property
     def has_begun(self) -> bool:
-        return self._studied > 0
+        return self._is_trial or self._studied > 0
 
     def study(self, examples: Examples, network: Network, trained: int) -> None:
         """Describes further real images, for as long as the critic would take on `trained` ones.
@@ -122,7 +124,7 @@ class Critic:
             self._begin(examples, network)
         # A view without a gradient takes half the time.
         self._studied += round(2 * _PART * trained)
-        while self._pieces and self._pieces[0][0] < self._studied:
+        while self._pieces and (self._is_trial or self._pieces[0][0] < self._studied):
             first, indices = self._pieces.pop(0)
             images = to_device(to_float(examples.images[indices]), examples.device)
             classes_B = self._classes(examples.labels[indices])
@@ -134,8 +136,8 @@ class Critic:
                     transport.aim(moments, is_new=not self._seen)
 
     def _begin(self, examples: Examples, network: Network) -> None:
-        least = max(examples.least, _PATIENTS_MIN)
-        indices = examples.evenly_by_patient(np.random.default_rng(0), _VIEWS, least)
+        views, least = 0 if self._is_trial else _VIEWS, max(examples.least, _PATIENTS_MIN)
+        indices = examples.evenly_by_patient(np.random.default_rng(0), views, least)
         labels = np.unique(examples.labels[indices]).tolist()
         if labels != self._labels:
             self._studied = self._seen = 0

@@ -152,6 +152,11 @@ class JointFamily(Family):
             self.site_table(generator_V).age.fill_(WARM_UP / AGE_UNIT)
         cast(JointTask, cohort.task).skip_early_steps()
 
+    def skip_to_peak(self, config: RunConfig, cohort: Cohort) -> None:
+        self.skip_start(cohort)
+        if has_critic(config):
+            cast(JointTask, cohort.task).try_critic()
+
     def slowdown(self, config: RunConfig, generator_V: Tensor) -> tuple[int, float]:
         if not has_critic(config):
             return 0, 1.0

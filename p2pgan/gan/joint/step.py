@@ -176,6 +176,11 @@ class JointTask:
         for learner in self._learners:
             learner.descent.steps = WARM_UP
 
+    def try_critic(self) -> None:
+        """Lets the second critic pull from the next iteration on, in a trial."""
+        for learner in self._learners:
+            learner.critic = critic.Critic(is_trial=True)
+
     def begin_round(self, iterations: int) -> None:
         """Begins a round of this length, in a run whose rounds vary."""
         for learner in self._learners:

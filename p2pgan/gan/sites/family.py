@@ -123,6 +123,10 @@ class Family:
         """Makes the next iterations of a new cohort take as long as later ones, to time them."""
         self.skip_warm_up(cohort)
 
+    def skip_to_peak(self, config: RunConfig, cohort: Cohort) -> None:
+        """Makes the next iteration of a new cohort need as much memory as any later one."""
+        self.skip_start(cohort)
+
     def slowdown(self, config: RunConfig, generator_V: Tensor) -> tuple[int, float]:
         """Returns the iteration from which a run is slower than that trial, and by what factor.
 
