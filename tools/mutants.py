@@ -30,7 +30,7 @@ ROOT: Final = Path(__file__).resolve().parents[1]
 
 _IN_PAIRS: Final = (
     "protocol/gossip sim/virtual/test_pair_rules.py sim/virtual/test_fresh_pairs.py "
-    "sim/virtual/test_endings.py sim/virtual/test_guard.py"
+    "sim/virtual/test_endings.py sim/virtual/test_guard.py sim/virtual/test_last_words.py"
 )
 
 PARTS: Final = {
@@ -46,7 +46,7 @@ PARTS: Final = {
         "mixing/guard.py protocol/suspicions.py",
         (
             "mixing/test_guard.py mixing/test_norms.py protocol/test_suspicions.py "
-            "sim/virtual/test_guard.py"
+            "sim/virtual/test_guard.py sim/test_push_guard.py"
         ),
     ),
     "outcome": (
@@ -78,7 +78,7 @@ PARTS: Final = {
     ),
     "step": (
         "gan/joint/step.py gan/joint/momentum.py gan/joint/rates.py",
-        "gan/joint",
+        "gan/joint gan/sites/test_training.py",
     ),
 }
 """The modules of each part, below `p2pgan/`, and their tests, below `tests/`."""

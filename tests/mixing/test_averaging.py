@@ -17,6 +17,7 @@ from p2pgan.mixing.averaging import (
     merge,
     mix,
     mixing_rows,
+    rounded_up,
     swapping_rows,
     unique_rows,
     weighted_sums,
@@ -399,3 +400,10 @@ def test_only_pairs_are_averaged_in_place_and_get_the_bits_of_the_sums(
     monkeypatch.delattr(rules_module, "_sums" if is_paired else "_average_pairs")
     mix(rows, vectors_NP)
     assert torch.equal(vectors_NP.view(torch.int32), expected_NP.view(torch.int32))
+
+
+def test_a_told_number_of_images_is_a_little_larger_and_hides_the_true_one():
+    told = {images: rounded_up(images) for images in range(5000)}
+    assert told[0] == 1
+    assert all(images <= one <= 1.19 * max(1, images) for images, one in told.items())
+    assert {told[images] for images in range(257, 513)} == {304, 362, 430, 512}

@@ -92,6 +92,17 @@ def test_a_wrong_rule_is_told(rule):
         aggregate(OwnRule(Rule(rule), "x.py:1"), VECTORS)
 
 
+def test_a_rule_gets_copies_of_the_vectors_their_weights_and_the_center():
+    def rule(vectors, weights, center):
+        return (weights @ vectors.mul_(2)).add_(center.mul_(3))
+
+    vectors, weights, center = VECTORS.clone(), torch.tensor([0.5, 0.2, 0.3]), VECTORS[0].clone()
+    made = OwnRule(Rule(rule), "x.py:1")(vectors, weights, center)
+    assert torch.allclose(made, 2 * weights @ VECTORS + 3 * VECTORS[0])
+    assert vectors.equal(VECTORS)
+    assert center.equal(VECTORS[0])
+
+
 @pytest.mark.parametrize("weights", [(0.5, 0.2, 0.3), (1.0, 0, 0), (0, 0, 1.0)])
 @pytest.mark.parametrize("spread", [1, 1e-3])
 def test_the_weights_of_a_mean_are_found(weights, spread):

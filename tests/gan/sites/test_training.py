@@ -265,7 +265,7 @@ def test_two_cores_share_each_step_of_a_large_batch(sites):
     assert set(widths) == {1}
 
 
-@pytest.mark.slow
+@pytest.mark.always
 @pytest.mark.usefixtures("early_critic")
 @pytest.mark.parametrize("threads", [1, 2])
 def test_the_second_critic_changes_the_steps_once_it_has_studied(plan, monkeypatch, threads):
