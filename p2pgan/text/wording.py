@@ -9,9 +9,9 @@ from p2pgan.text.escaping import printable
 
 def bytes_text(size_bytes: float) -> str:
     """Formats a number of bytes in B, kB, MB or GB, such as `1.5 MB`. A kB is 1000 B."""
-    for unit in ("B", "kB", "MB"):
-        if abs(size_bytes) < 1000:
-            return f"{size_bytes:.0f} B" if unit == "B" else f"{size_bytes:.1f} {unit}"
+    for unit, decimals in (("B", 0), ("kB", 1), ("MB", 1)):
+        if abs(round(size_bytes, decimals)) < 1000:
+            return f"{size_bytes:.{decimals}f} {unit}"
         size_bytes /= 1000
     return f"{size_bytes:.1f} GB"
 
@@ -55,7 +55,7 @@ def duration_text(duration_s: float) -> str:
     for unit_s, unit, below_s, below in ((86400, "d", 3600, "h"), (3600, "h", 60, "min")):
         if duration_s >= unit_s:
             return f"{duration_s // unit_s:.0f} {unit} {duration_s % unit_s // below_s:.0f} {below}"
-    return f"{duration_s // 60:.0f} min {duration_s % 60:.0f} s"
+    return f"{duration_s // 60:.0f} min {duration_s % 60 // 1:.0f} s"
 
 
 def names_text(names: Iterable[str], most: int = 6) -> str:
@@ -79,4 +79,5 @@ def left_text(left_s: float) -> str:
     """Formats a remaining time coarsely, such as `8 s`, `12 min` or `2 h 5 min`."""
     if left_s < 100:
         return f"{math.ceil(left_s)} s"
-    return f"{left_s / 60:.0f} min" if left_s < 3600 else duration_text(left_s)
+    minutes = round(left_s / 60)
+    return f"{minutes} min" if minutes < 60 else duration_text(60 * minutes)

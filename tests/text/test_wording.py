@@ -1,6 +1,8 @@
 """Names and numbers as shown."""
 
 import math
+import random
+import re
 from datetime import UTC, datetime, time, timedelta
 
 import pytest
@@ -16,6 +18,7 @@ from p2pgan.text.wording import (
     count_text,
     duration_text,
     figure_text,
+    left_text,
     like,
     number_text,
 )
@@ -39,6 +42,20 @@ def test_any_names_can_be_sorted(names):
 )
 def test_sizes(size, text):
     assert bytes_text(size) == text
+
+
+def test_rounding_carries_into_the_next_unit():
+    assert duration_text(179.7) == "2 min 59 s"
+    assert left_text(3590) == "1 h 0 min"
+    assert bytes_text(999_960) == "1.0 MB"
+    rng = random.Random(0)
+    for _ in range(2000):
+        time_s = 60 * rng.randint(3, 3000) - rng.choice([1, 30]) * rng.random()
+        assert not re.search(
+            r"\b(60 s|60 min|24 h)", f"{duration_text(time_s)} {left_text(time_s)}"
+        )
+        size = 1000 ** rng.randint(1, 3) * (1 - rng.random() / 1000)
+        assert float(bytes_text(size).split()[0]) < 1000
 
 
 @pytest.mark.parametrize(

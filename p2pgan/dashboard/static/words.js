@@ -19,7 +19,8 @@ export const many = (value, noun) => `${count(value)} ${noun}${value === 1 ? "" 
 
 export function bytes(value) {
   const units = ["B", "kB", "MB", "GB", "TB"];
-  const step = Math.min(units.length - 1, Math.floor(Math.log10(Math.max(1, value)) / 3));
+  const rounded = Number(Math.max(1, value).toPrecision(3));
+  const step = Math.min(units.length - 1, Math.floor(Math.log10(rounded) / 3));
   return `${plain.format(value / 1000 ** step)} ${units[step]}`;
 }
 
