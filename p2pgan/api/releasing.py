@@ -45,7 +45,29 @@ class Finding(NamedTuple):
     copies: bool = False
 
 
-def examined(run: Run, nodes: list[str], data: str | None, *, accept_leak: bool) -> Finding:
+class LastCheck:
+    """Keeps the latest comparison with training images, which takes far longer than a sample."""
+
+    def __init__(self) -> None:
+        self._subject: object = None
+        self._check: CopyCheck | None = None
+
+    def compared(self, run: Run, nodes: list[str], data: str | None) -> CopyCheck | None:
+        """Compares anew if the generators have changed, or if the images were not at hand."""
+        subject = data, [(one, digest_of(run.checkpoint(one).generator)) for one in nodes]
+        if self._check is None or subject != self._subject:
+            self._subject, self._check = subject, _compared(run, nodes, data)
+        return self._check
+
+
+def examined(
+    run: Run,
+    nodes: list[str],
+    data: str | None,
+    *,
+    accept_leak: bool,
+    last: LastCheck | None = None,
+) -> Finding:
     """Compares the generators of `nodes` with the training images that are on this machine.
 
     `data` names a node's own images. A private generator is not compared, since whatever depends
@@ -58,7 +80,7 @@ def examined(run: Run, nodes: list[str], data: str | None, *, accept_leak: bool)
     if run.config.privacy.is_on:
         return Finding()
     nearing = _nearing(run, nodes)
-    check = _compared(run, nodes, data)
+    check = (last or LastCheck()).compared(run, nodes, data)
     copies = check is not None and check.finds_copying(is_suspected=bool(nearing))
     if accept_leak or is_built_in(run.config):
         return Finding(check, copies)
@@ -145,6 +167,7 @@ def sampler_for_release(
     *,
     data: str | None = None,
     accept_leak: bool,
+    last: LastCheck | None = None,
 ) -> Sampler:
     """Returns a sampler of images for the user, which leaves out copies of the training images.
 
@@ -155,7 +178,7 @@ def sampler_for_release(
     checks = _tuning_checks(run, nodes, accept_leak=accept_leak)
     if is_built_in(run.config):
         _check_audits(run, nodes, accept_leak=accept_leak)
-    elif check := examined(run, nodes, data, accept_leak=accept_leak).check:
+    elif check := examined(run, nodes, data, accept_leak=accept_leak, last=last).check:
         checks.append(check)
 
     def are_copies(images_KCHW: Floats) -> np.ndarray:

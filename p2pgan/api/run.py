@@ -23,7 +23,13 @@ from p2pgan.api.data import settings_of
 from p2pgan.api.evaluation import Evaluation, check_samples, quality_document, scores_document
 from p2pgan.api.generators import label_of
 from p2pgan.api.paths import PathLike, absolute, data_dir
-from p2pgan.api.releasing import check_export, sampler_for_figure, sampler_for_release, write_export
+from p2pgan.api.releasing import (
+    LastCheck,
+    check_export,
+    sampler_for_figure,
+    sampler_for_release,
+    write_export,
+)
 from p2pgan.config.scorers import WITHOUT_CLASSES, titles_of, worded
 from p2pgan.config.sites import node_of
 from p2pgan.config.toml import to_tables
@@ -99,6 +105,7 @@ class Run:
         self._whole: Path | None = None
         """The directory that was opened, if this run is an earlier result within it."""
         self._said: set[str] = set()
+        self._last_check = LastCheck()
         self._images = images
         """Images in memory, kept so that `export` can check for copies of them."""
         if self._has_networks and opened.config.model:
@@ -661,7 +668,13 @@ class Run:
         run, truncation = replace(self._saved, say=self._say_once), plain("truncation", truncation)
         with self._real(None) as own:
             sampler = sampler_for_release(
-                run, nodes, seed, truncation, data=own, accept_leak=accept_leak
+                run,
+                nodes,
+                seed,
+                truncation,
+                data=own,
+                accept_leak=accept_leak,
+                last=self._last_check,
             )
         return sampler, place
 

@@ -3,6 +3,7 @@
 import json
 import shutil
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -16,6 +17,7 @@ from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.joint.family import JointFamily
 from p2pgan.pixels import to_float
 from p2pgan.plan.fingerprint import digest_of
+from p2pgan.results.copying import CopyCheck
 from p2pgan.results.saved import Run
 from tests.docs import terminal
 from tests.docs.terminal import done
@@ -95,6 +97,22 @@ def test_a_generator_that_copies_is_refused_and_its_accepted_samples_hold_no_cop
     assert json.loads(Path("made.json").read_text())["copies"]["many"]
     copying(1)
     assert "nearly all" in refusal("sample run --out none --accept-leak")
+
+
+def test_an_open_run_compares_each_generator_once_and_still_leaves_out_copies(copying, monkeypatch):
+    copying(0.5)
+    monkeypatch.setattr("p2pgan.api.releasing.CopyCheck", compare := Mock(wraps=CopyCheck))
+    run = p2pgan.open("run")
+    for seed in range(3):
+        made = run.sample(20, seed=seed, accept_leak=True)
+        assert copies_in(made) == 0
+    with pytest.raises(ConfigError, match="reproduces training images"):
+        run.sample()
+    assert compare.call_count == 1
+    assert made.equal(p2pgan.open("run").sample(20, seed=2, accept_leak=True))
+    monkeypatch.setattr("p2pgan.api.releasing.digest_of", lambda _: "trained further")
+    run.sample(accept_leak=True)
+    assert compare.call_count == 3
 
 
 def test_a_plot_shows_no_copy(copying, monkeypatch):
