@@ -46,9 +46,9 @@ LONG_ITERATIONS: Final = 640
 """With time for so many large batches, a `joint-` model learns at least as much from them as from
 the small batches that take the same time."""
 
-LONG_MINUTES: Final = 15
-"""The time that one core takes for `LONG_ITERATIONS` at up to 64 pixels. Daemons go by it, and not
-by their own speed, so that all sites choose the same batch."""
+LONG_MINUTES: Final = 5
+"""The time in which a core without bfloat16 makes `LONG_ITERATIONS` at up to 64 pixels. Daemons go
+by it, and not by their own speed, so that all sites choose the same batch."""
 
 
 _FEW_NODES: Final = 10

@@ -84,7 +84,9 @@ def test_peers_hear_of_the_limit_only_if_there_is_one():
     assert (told.minutes, told.iterations) == (2, ENDLESS)
 
 
-@pytest.mark.parametrize(("side", "minutes", "batch"), [(64, 5, 6), (64, 20, 24), (128, 20, 6)])
+@pytest.mark.parametrize(
+    ("side", "minutes", "batch"), [(64, 4, 6), (64, 10, 24), (128, 19, 6), (128, 20, 24)]
+)
 def test_a_daemon_takes_its_batch_from_the_settings_alone(side, minutes, batch):
     config = RunConfig(model=f"joint-{side}", minutes=minutes, device="cpu")
     assert best_settings(config, ["model"], "daemon", Path())["batch_size"] == batch
