@@ -1,7 +1,9 @@
 """Lets samples and exports leave a run, unless its generator is known to leak."""
 
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -45,6 +47,10 @@ class Finding(NamedTuple):
     copies: bool = False
 
 
+Compare = Callable[[Run, list[str]], CopyCheck | None]
+"""Compares some nodes' generators with real images, if those are on this machine."""
+
+
 class LastCheck:
     """Keeps the latest comparison with training images, which takes far longer than a sample."""
 
@@ -60,18 +66,11 @@ class LastCheck:
         return self._check
 
 
-def examined(
-    run: Run,
-    nodes: list[str],
-    data: str | None,
-    *,
-    accept_leak: bool,
-    last: LastCheck | None = None,
-) -> Finding:
+def examined(run: Run, nodes: list[str], compare: Compare, *, accept_leak: bool) -> Finding:
     """Compares the generators of `nodes` with the training images that are on this machine.
 
-    `data` names a node's own images. A private generator is not compared, since whatever depends
-    on the images is outside its guarantee. Copies of a public data set reveal nothing.
+    A private generator is not compared, since whatever depends on the images is outside its
+    guarantee. Copies of a public data set reveal nothing.
 
     Raises:
         ConfigError: if a generator is known to leak, unless `accept_leak` is set.
@@ -80,7 +79,7 @@ def examined(
     if run.config.privacy.is_on:
         return Finding()
     nearing = _nearing(run, nodes)
-    check = (last or LastCheck()).compared(run, nodes, data)
+    check = compare(run, nodes)
     copies = check is not None and check.finds_copying(is_suspected=bool(nearing))
     if accept_leak or is_built_in(run.config):
         return Finding(check, copies)
@@ -123,7 +122,8 @@ def _nearing(run: Run, nodes: list[str]) -> list[Problem]:
     return [one for one in problems if one.code == "nears_images"]
 
 
-def _compared(run: Run, nodes: list[str], data: str | None) -> CopyCheck | None:
+def _compared(run: Run, nodes: list[str], data: str | None = None) -> CopyCheck | None:
+    """Does the work of `Compare`. `data` names a node's own images; `None`: as in the run."""
     holders = [*dict.fromkeys([*nodes, *run.saved_nodes, *run.overlay.nodes])]
     try:
         images = Evaluation(replace(run, say=unheard), Choice(holders, ""), None, data).real
@@ -165,9 +165,8 @@ def sampler_for_release(
     seed: int,
     truncation: float,
     *,
-    data: str | None = None,
+    compare: Compare = _compared,
     accept_leak: bool,
-    last: LastCheck | None = None,
 ) -> Sampler:
     """Returns a sampler of images for the user, which leaves out copies of the training images.
 
@@ -178,7 +177,7 @@ def sampler_for_release(
     checks = _tuning_checks(run, nodes, accept_leak=accept_leak)
     if is_built_in(run.config):
         _check_audits(run, nodes, accept_leak=accept_leak)
-    elif check := examined(run, nodes, data, accept_leak=accept_leak, last=last).check:
+    elif check := examined(run, nodes, compare, accept_leak=accept_leak).check:
         checks.append(check)
 
     def are_copies(images_KCHW: Floats) -> np.ndarray:
@@ -193,8 +192,8 @@ def sampler_for_figure(
     """Returns the sampler for a release; `None` if that is refused, or cannot be examined."""
     run.sampler(nodes, seed)  # damaged files are an error
     with suppress(ConfigError, CheckpointError):
-        quiet = replace(run, say=unheard)
-        return sampler_for_release(quiet, nodes, seed, 1.0, data=data, accept_leak=False)
+        quiet, compare = replace(run, say=unheard), partial(_compared, data=data)
+        return sampler_for_release(quiet, nodes, seed, 1.0, compare=compare, accept_leak=False)
     return None
 
 
@@ -238,7 +237,7 @@ def write_export(
     chosen, say, copies = taken(run, node), run.say, None
     if not run.is_single:
         _tuning_checks(run, [chosen.node], accept_leak=accept_leak)
-        found = examined(run, [chosen.node], data, accept_leak=accept_leak)
+        found = examined(run, [chosen.node], partial(_compared, data=data), accept_leak=accept_leak)
         if found.check is not None:
             if data is None:
                 warn_if_changed(run, chosen.node, found.check.data)

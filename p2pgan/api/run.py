@@ -7,6 +7,7 @@ import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, Unpack, cast
@@ -667,14 +668,9 @@ class Run:
         nodes = self._choice(node, everybody=everybody).nodes
         run, truncation = replace(self._saved, say=self._say_once), plain("truncation", truncation)
         with self._real(None) as own:
+            compare = partial(self._last_check.compared, data=own)
             sampler = sampler_for_release(
-                run,
-                nodes,
-                seed,
-                truncation,
-                data=own,
-                accept_leak=accept_leak,
-                last=self._last_check,
+                run, nodes, seed, truncation, compare=compare, accept_leak=accept_leak
             )
         return sampler, place
 
