@@ -86,7 +86,7 @@ def test_a_recipe_is_refined_by_options(app):
 
 
 def test_recipes_are_listed_and_nothing_is_run(app, tmp_path):
-    assert "quickstart: " in run(app, "--list").stdout
+    assert "quickstart" in run(app, "--list").stdout.splitlines()
     listed = json.loads(run(app, "--list", "--json").stdout)
     assert "gossip-scaling" in [about["name"] for about in listed]
     assert list(tmp_path.iterdir()) == []
