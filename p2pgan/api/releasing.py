@@ -4,13 +4,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from operator import attrgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from p2pgan.api.evaluation import Evaluation, warn_if_changed
+from p2pgan.api.evaluation import Evaluation, split_doubt, warn_if_changed
 from p2pgan.api.generators import Choice, warn_if_unfinished
+from p2pgan.data.datasets import Dataset
 from p2pgan.errors import CheckpointError, ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.gan.checkpoint import with_local
@@ -20,6 +22,7 @@ from p2pgan.gan.sampler import Sampler
 from p2pgan.pixels import Floats, ImagesU8, to_uint8
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.fingerprint import digest_of
+from p2pgan.plan.splits import stored_splits
 from p2pgan.record.schema import Problem
 from p2pgan.results.audited_sites import all_parts
 from p2pgan.results.best_node import taken
@@ -59,11 +62,18 @@ class LastCheck:
         self._check: CopyCheck | None = None
 
     def compared(self, run: Run, nodes: list[str], data: str | None) -> CopyCheck | None:
-        """Compares anew if the generators have changed, or if the images were not at hand."""
-        subject = data, [(one, digest_of(run.checkpoint(one).generator)) for one in nodes]
-        if self._check is None or subject != self._subject:
-            self._subject, self._check = subject, _compared(run, nodes, data)
+        """Compares anew if the generators or the images have changed."""
+        if (images := _real_images(run, nodes, data)) is None:
+            return None
+        subject = [(one, digest_of(run.checkpoint(one).generator)) for one in nodes]
+        if not (self._check and subject == self._subject and _are_same(images, self._check.data)):
+            self._subject, self._check = subject, _check_of(run, nodes, images)
         return self._check
+
+
+def _are_same(a: Dataset, b: Dataset) -> bool:
+    compared = attrgetter("images", "test_images", "patients", "test_patients")
+    return all(map(np.array_equal, compared(a), compared(b)))
 
 
 def examined(run: Run, nodes: list[str], compare: Compare, *, accept_leak: bool) -> Finding:
@@ -86,10 +96,17 @@ def examined(run: Run, nodes: list[str], compare: Compare, *, accept_leak: bool)
     if check is not None and copies:
         raise _copying(run, check)
     # A problem without nodes is about the images of an earlier run, which were not compared.
-    unrefuted = [one for one in nearing if check is None or not one.nodes]
+    unrefuted = [one for one in nearing if not (one.nodes and _has_all_images(run, nodes, check))]
     if unrefuted and audits != {"no leak found"}:
         raise _refusal(run, f"this generator may copy training images: {unrefuted[0].text}")
     return Finding(check, copies)
+
+
+def _has_all_images(run: Run, nodes: list[str], check: CopyCheck | None) -> bool:
+    """Whether `check` has every site's images as they were trained on, and so can clear the run."""
+    if check is None or split_doubt(run, nodes[0], check.data):
+        return False
+    return len(check.data.splits) >= len(stored_splits(run.directory))
 
 
 def _tuning_checks(run: Run, nodes: list[str], *, accept_leak: bool) -> list[CopyCheck]:
@@ -124,6 +141,11 @@ def _nearing(run: Run, nodes: list[str]) -> list[Problem]:
 
 def _compared(run: Run, nodes: list[str], data: str | None = None) -> CopyCheck | None:
     """Does the work of `Compare`. `data` names a node's own images; `None`: as in the run."""
+    images = _real_images(run, nodes, data)
+    return None if images is None else _check_of(run, nodes, images)
+
+
+def _real_images(run: Run, nodes: list[str], data: str | None) -> Dataset | None:
     holders = [*dict.fromkeys([*nodes, *run.saved_nodes, *run.overlay.nodes])]
     try:
         images = Evaluation(replace(run, say=unheard), Choice(holders, ""), None, data).real
@@ -132,6 +154,12 @@ def _compared(run: Run, nodes: list[str], data: str | None = None) -> CopyCheck 
             raise
         run.say(f"not compared with training images: {error}")
         return None
+    if data is None:
+        warn_if_changed(run, nodes[0], images)
+    return images
+
+
+def _check_of(run: Run, nodes: list[str], images: Dataset) -> CopyCheck:
     seed = run.config.seed
     samples = np.concatenate([_of_all_parts(run.sampler([one], seed), len(nodes)) for one in nodes])
     return CopyCheck(samples, images, stream(seed, EVERYONE, "audit"), _CALIBRATING)
@@ -239,8 +267,6 @@ def write_export(
         _tuning_checks(run, [chosen.node], accept_leak=accept_leak)
         found = examined(run, [chosen.node], partial(_compared, data=data), accept_leak=accept_leak)
         if found.check is not None:
-            if data is None:
-                warn_if_changed(run, chosen.node, found.check.data)
             count = found.check.count
             copies = {"images": count.images, "near": count.near, "many": found.copies}
             say(

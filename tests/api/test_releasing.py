@@ -1,6 +1,8 @@
 """What `sample` and `export` let out holds no real image and no name, and destroys nothing."""
 
+import contextlib
 import json
+import re
 import shutil
 from pathlib import Path
 from unittest.mock import Mock
@@ -17,6 +19,7 @@ from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.joint.family import JointFamily
 from p2pgan.pixels import to_float
 from p2pgan.plan.fingerprint import digest_of
+from p2pgan.record.schema import Problem
 from p2pgan.results.copying import CopyCheck
 from p2pgan.results.saved import Run
 from tests.docs import terminal
@@ -113,6 +116,55 @@ def test_an_open_run_compares_each_generator_once_and_still_leaves_out_copies(co
     monkeypatch.setattr("p2pgan.api.releasing.digest_of", lambda _: "trained further")
     run.sample(accept_leak=True)
     assert compare.call_count == 3
+
+
+@contextlib.contextmanager
+def some_images_away(stored, seed):
+    paths = np.random.default_rng(seed).permutation(sorted(stored.glob("scans/[bm]*/*.png")))
+    contents = {path: path.read_bytes() for path in paths[: 10 * (1 + seed)]}
+    try:
+        for path in contents:
+            path.unlink()
+        yield
+    finally:
+        for path, content in contents.items():
+            path.write_bytes(content)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_an_open_run_compares_again_if_its_images_change(stored, copying, seed, capsys):
+    copying(0.5)
+    run = p2pgan.open("run")
+    with some_images_away(stored, seed):
+        assert copies_in(run.sample(100, accept_leak=True)) > 0
+    assert re.search("images have changed|split is unknown", capsys.readouterr().err)
+    assert copies_in(run.sample(100, accept_leak=True)) == 0
+
+
+@pytest.fixture
+def _suspected(monkeypatch):
+    problem = Problem(code="nears_images", nodes=["0"], text="its samples near them")
+    monkeypatch.setattr("p2pgan.api.releasing.stored_outcome", lambda *_: Mock(problems=[problem]))
+
+
+@pytest.mark.usefixtures("_suspected")
+@pytest.mark.parametrize("seed", range(3))
+def test_only_the_unchanged_images_clear_a_run_that_has_found_copying(stored, copying, seed):
+    copying(0)
+    commands = "sample run --count 2 --out made", "export run --out made.safetensors"
+    with some_images_away(stored, seed):
+        assert all("may copy training images" in refusal(command) for command in commands)
+    for command in commands:
+        done(command)
+
+
+@pytest.mark.usefixtures("_suspected")
+def test_one_site_does_not_clear_another(copying):
+    copying(0)
+    record = json.loads(Path("run/split.json").read_text())
+    record["sites"].append({"node": "1", "tests": ["0" * 16], "training": "1" * 16})
+    Path("run/split.json").write_text(json.dumps(record))
+    assert "may copy training images" in refusal("sample run --out made")
 
 
 def test_a_plot_shows_no_copy(copying, monkeypatch):
