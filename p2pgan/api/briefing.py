@@ -117,7 +117,7 @@ class Forecast(NamedTuple):
         is_limited = config.minutes or iterations
         scores_s = 0.0 if is_limited else scoring_s(plan, is_one_node=self.is_one_node)
         iterations = iterations or whole
-        total_s, shape = self.seconds(iterations, done) + scores_s, plan.model.image_shape
+        training_s, shape = self.seconds(iterations, done), plan.model.image_shape
         size = " x ".join(map(str, shape[1:]))
         is_supervised = plan.model.step == "own" and plan.model.objective is not None
         kind = ""
@@ -138,16 +138,16 @@ class Forecast(NamedTuple):
                 "`--set train.conditional=false` trains without them"
             )
         lines += _table_warnings(plan)
-        expected = f"expected: about {left_text(total_s)} for {count_text(iterations, 'iteration')}"
+        made = count_text(iterations, "iteration")
+        expected = f"expected: about {left_text(training_s + scores_s)} for {made}"
         if is_timed:
-            made, limit = count_text(iterations, "iteration"), left_text(plan.limit_s)
-            expected = f"expected: up to about {made} in {limit} on this machine"
+            expected = f"expected: up to about {made} in {left_text(plan.limit_s)} on this machine"
         each = communication(config)
         sent = (each.worker_sends or 0) * each.with_coordinator
         sent += round((each.between_workers or 0) * each.among_workers * _partners(plan))
         if sent:
             sent = sent * iterations // config.iterations
-            rate = f"{8e-6 * sent / total_s:,.1f} Mbit/s"
+            rate = f"{8e-6 * sent / training_s:,.1f} Mbit/s"
             # A timed run may make fewer iterations, and its rounds may grow.
             about = "up to about" if is_timed else "about"
             expected += f"; each node sends {about} {bytes_text(sent)} ({rate})"

@@ -38,7 +38,8 @@ def sample_s(plan: LoadedPlan) -> float:
 
 def scoring_s(plan: LoadedPlan, *, is_one_node: bool) -> float:
     """Returns the seconds that all scores take on this machine, in a run without a time limit."""
-    if not plan.scoring.can_score:
+    is_worker = is_one_node and plan.algorithm.has_coordinator
+    if is_worker or not plan.scoring.can_score:
         return 0.0
     earlier = (plan.rounds - 1) // plan.score_every if plan.score_every else 0
     samples = (earlier + CLOSING_SCORINGS) * plan.config.score.samples

@@ -87,6 +87,17 @@ def test_the_forecast_counts_the_scores(sites, monkeypatch, every, is_one_node):
     assert f"about {seconds} s for 100" in " ".join(Forecast(plan, 0.1, is_one_node).lines())
 
 
+def test_scores_lengthen_no_worker_and_lower_no_rate(sites, monkeypatch):
+    def expected(sample_s, **settings):
+        monkeypatch.setattr(scoring_time, "sample_s", lambda _: sample_s)
+        return Forecast(plan_of(sites, iterations=100, **settings), 0.1, True).lines()[-1]
+
+    assert "about 10 s for 100" in expected(1.0, algorithm="fl-gan")
+    (quick, rate), (slow, same_rate) = (expected(one).split("; ") for one in (0.0, 1.0))
+    assert quick != slow
+    assert rate == same_rate
+
+
 def continued(sites, age):
     """Returns the plan of a run that begins with a generator of so many iterations."""
     plan = plan_of(sites, batch_size=3)
