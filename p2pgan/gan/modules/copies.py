@@ -5,9 +5,10 @@
 """
 
 import copy
+import operator
 import random
 import zlib
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from types import CellType, FunctionType
@@ -50,14 +51,38 @@ def copy_of(task: Module) -> Module:
         elif isinstance(one, Tensor) and id(one) in memo:
             for name, register in HOOKS.items():
                 for hook in (getattr(one, name, None) or {}).values():
-                    register(memo[id(one)], copy.deepcopy(hook, memo))
+                    register(memo[id(one)], _twin(copy.deepcopy(hook, memo), memo))
+    for one in parts:
+        if memo.get(id(one), one) is not one:
+            _replace_functions(memo[id(one)], memo)
     for one in functions:
         new = memo[id(one)]
-        new.__defaults__ = tuple(memo.get(id(value), value) for value in one.__defaults__ or ())
+        new.__defaults__ = tuple(_twin(value, memo) for value in one.__defaults__ or ())
         for cell, old in zip(new.__closure__ or (), one.__closure__ or (), strict=True):
             with suppress(ValueError):  # the cell is empty
-                cell.cell_contents = memo.get(id(old.cell_contents), old.cell_contents)
+                cell.cell_contents = _twin(old.cell_contents, memo)
     return own
+
+
+def _twin(value: Any, memo: dict[int, Any]) -> Any:
+    """Returns the copy of `value`, or `value` if it has none. A tuple gets its items' copies."""
+    value = memo.get(id(value), value)
+    if not isinstance(value, tuple):
+        return value
+    items = [_twin(item, memo) for item in value]
+    return value if all(map(operator.is_, items, value)) else tuple.__new__(type(value), items)
+
+
+def _replace_functions(holder: Any, memo: dict[int, Any]) -> None:
+    """Puts the copies of functions into a copied object, since `deepcopy` never looks them up."""
+    if isinstance(holder, list | deque):
+        places: Any = enumerate(holder)
+    else:
+        holder = holder if isinstance(holder, dict) else getattr(holder, "__dict__", {})
+        places = holder.items()
+    for key, value in [*places]:
+        if isinstance(value, FunctionType | tuple):
+            holder[key] = _twin(value, memo)
 
 
 def _viewed(parts: list[Any]) -> list[nn.Parameter]:

@@ -1,6 +1,11 @@
 """The copy of a user's task trains as the original would, and leaves that alone."""
 
+from collections import OrderedDict, deque, namedtuple
+from types import SimpleNamespace
+
 import torch
+from hypothesis import given
+from hypothesis import strategies as st
 from torch import nn
 
 from p2pgan.gan.modules.copies import copy_of, in_training
@@ -12,6 +17,47 @@ def test_closures_and_default_arguments_refer_to_the_copy():
     own = copy_of(task)
     assert own.closed() is own
     assert own.default() is own.weight is not task.weight
+
+
+Pair = namedtuple("Pair", "other held")
+
+HOLDERS = [
+    (lambda held: [0, held], lambda holder: holder[1]),
+    (lambda held: (0, held), lambda holder: holder[1]),
+    (lambda held: Pair([], held), lambda holder: holder.held),
+    (lambda held: deque([held]), lambda holder: holder[0]),
+    (lambda held: OrderedDict(held=held), lambda holder: holder["held"]),
+    (lambda held: SimpleNamespace(held=held), lambda holder: holder.held),
+]
+
+
+@given(st.lists(st.sampled_from(HOLDERS), max_size=4))
+def test_a_closure_refers_to_the_copy_wherever_it_is_held(holders):
+    def closure_of(module):
+        found = module.held
+        for _, take in reversed(holders):
+            found = take(found)
+        return found
+
+    task = nn.Linear(1, 1)
+    task.held = lambda: task
+    for put, _ in holders:
+        task.held = put(task.held)
+    own = copy_of(task)
+    assert closure_of(own)() is own
+    assert closure_of(task)() is task
+
+
+def test_hooks_that_are_closures_refer_to_the_copy():
+    task, callers = nn.Linear(1, 1), []
+    task.optimizer = torch.optim.SGD(task.parameters(), lr=0.1)
+    task.register_forward_hook(lambda *_: callers.append(task))
+    task.bias.register_hook(lambda _: callers.append(task))
+    task.optimizer.register_step_post_hook(lambda *_: callers.append(task))
+    own = copy_of(task)
+    own(torch.ones(1)).backward()
+    own.optimizer.step()
+    assert callers == [own] * 3
 
 
 def test_a_copy_keeps_its_gradient_hooks():
