@@ -4,18 +4,17 @@
 #
 # Tested (tests/tools/test_deploy.py): the files that it copies are there, and its health check asks
 # for what a node answers. UNTESTED: the build itself.
-FROM python:3.11-slim
+FROM python:3.14-slim
 
 WORKDIR /src
-COPY pyproject.toml README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE ./
-COPY constraints constraints
+COPY pyproject.toml constraints.txt README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE ./
 COPY p2pgan p2pgan
 COPY topologies topologies
 COPY docs docs
 COPY deploy deploy
 COPY examples examples
-RUN pip install --no-cache-dir -c constraints/py311-cpu.txt torch --index-url https://download.pytorch.org/whl/cpu \
-    && pip install --no-cache-dir -c constraints/py311-cpu.txt '.[privacy,dicom,nifti]' \
+RUN pip install --no-cache-dir -c constraints.txt torch --index-url https://download.pytorch.org/whl/cpu \
+    && pip install --no-cache-dir -c constraints.txt '.[privacy,dicom,nifti]' \
     && useradd --create-home --uid 10001 p2pgan \
     && install -d -o p2pgan /var/lib/p2pgan /var/lib/p2pgan-keys
 COPY deploy/start-node.sh /usr/local/bin/

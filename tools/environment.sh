@@ -1,7 +1,9 @@
 # Sourced by the tools: the virtual environment that they share, made on first use.
 
-PYTHON=${PYTHON:-python3}
-CONSTRAINTS=constraints/py311-cpu.txt
+# The tests need the release in `.python-version`. The package also runs on later ones.
+TESTED_PYTHON=python$(cat .python-version)
+PYTHON=${PYTHON:-$(command -v "$TESTED_PYTHON" || echo python3)}
+CONSTRAINTS=constraints.txt
 CPU_BUILDS=https://download.pytorch.org/whl/cpu
 
 # Modules are compiled once, at their first import: most of what is installed is never imported.
@@ -15,11 +17,15 @@ install_into_venv() {
     if [ -f "$stamp" ] && grep -qxF "$wanted" "$stamp"; then
         return
     fi
-    "$PYTHON" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || {
-        echo "p2pgan needs Python 3.11 or later. Name one, as in: PYTHON=python3.12 $0" >&2
+    "$PYTHON" -c 'import sys; sys.exit(sys.version_info < (3, 14))' || {
+        echo "p2pgan needs Python 3.14 or later. Name one, as in: PYTHON=/path/to/$TESTED_PYTHON $0" >&2
         exit 1
     }
     [ -x .venv/bin/python ] || "$PYTHON" -m venv .venv
+    .venv/bin/python -c 'import sys; sys.exit(sys.version_info < (3, 14))' || {
+        echo "The Python of .venv is older than 3.14. Delete that folder, and run $0 again." >&2
+        exit 1
+    }
     echo "Installing into .venv (once, a few minutes) …" >&2
     local install=(.venv/bin/python -m pip install --quiet --no-compile --constraint "$CONSTRAINTS")
     # PyPI's build for Linux brings several gigabytes of CUDA, which only a GPU needs.
@@ -27,6 +33,9 @@ install_into_venv() {
         "${install[@]}" --no-deps --retries 0 --index-url "$CPU_BUILDS" torch 2>/dev/null ||
             echo "PyTorch's own index is out of reach, so pip's usual one is used; its build may include CUDA." >&2
     fi
-    "${install[@]}" --editable "$what"
+    "${install[@]}" --editable "$what" || {
+        echo "If a library has no build for this Python, install $TESTED_PYTHON, delete .venv, and run $0 again." >&2
+        exit 1
+    }
     echo "$wanted" >>"$stamp"
 }

@@ -34,7 +34,7 @@ RUNS: dict[str, dict[str, Any]] = {"images": {}, "masks": {"masks": True}}
 
 TOLERANCE = 0.01
 """The relative difference that another processor's rounding may make. PyTorch's kernels for SSE,
-AVX2 and AVX-512 differ by up to 0.0037."""
+AVX2 and AVX-512 differ by up to 0.007."""
 
 SETTINGS: dict[str, Any] = {
     "iterations": 6,
@@ -53,7 +53,10 @@ def file_of(name: str) -> Path:
 
 
 def write_sites(root: Path, *, with_masks: bool) -> None:
-    """Writes waves at both sites, and rings at the second. A mask marks the crests."""
+    """Writes waves at both sites, and rings at the second. A mask marks the crests.
+
+    The files' bytes decide which images are held out, and those of a PNG depend on the compressor.
+    """
     rng, (y, x) = np.random.default_rng(0), np.mgrid[:20, :20]
     for shade, folder in enumerate([root / "a/waves", root / "b/waves", root / "b/rings"]):
         folder.mkdir(parents=True)
@@ -62,10 +65,10 @@ def write_sites(root: Path, *, with_masks: bool) -> None:
             place = np.hypot(x - 10 - 8 * slant, y - 10) if shade == 2 else x + slant * y
             pixels = 30 * (1 + color) * np.cos(0.7 * place + phase)[..., None]
             pixels += 100 + 20 * shade + rng.normal(0, 5, pixels.shape)
-            Image.fromarray(pixels.astype(np.uint8)).save(folder / f"{number}.png")
+            Image.fromarray(pixels.astype(np.uint8)).save(folder / f"{number}.bmp")
             if with_masks:
                 crests = np.cos(0.7 * place + phase) > 0.5
-                Image.fromarray(255 * crests.astype(np.uint8)).save(folder / f"{number}_mask.png")
+                Image.fromarray(255 * crests.astype(np.uint8)).save(folder / f"{number}_mask.bmp")
 
 
 @contextmanager

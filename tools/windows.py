@@ -32,7 +32,7 @@ from pathlib import Path
 from PIL import Image
 
 ROOT = Path(__file__).parents[1]
-PYTHON = "3.13"
+PYTHON = (ROOT / ".python-version").read_text("utf-8").strip()
 PATIENCE_S = 4 * 3600
 """On a busy machine, wine is more than ten times slower than on an idle one."""
 
@@ -172,7 +172,7 @@ def install(top: Path) -> None:
         wanted = [*project["dependencies"], *project["optional-dependencies"]["ui"]]
         pip = [sys.executable, "-m", "pip", "install", "--quiet", "--target", packages]
         pip += ["--platform", "win_amd64", "--python-version", PYTHON, "--only-binary", ":all:"]
-        pip += ["--no-compile", "--constraint", ROOT / "constraints/py311-cpu.txt"]
+        pip += ["--no-compile", "--constraint", ROOT / "constraints.txt"]
         # pip resolves dependencies as for Linux, so those of PyTorch and of Windows are named here.
         others = [name for name in wanted if not name.startswith("torch")]
         run(*pip, *others, "sympy", "setuptools", "colorama")

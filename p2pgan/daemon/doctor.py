@@ -31,8 +31,8 @@ from p2pgan.system import limits
 from p2pgan.system.local_sockets import has_unix_sockets
 
 TESTED: Final[Mapping[str, str]] = {
-    "python": "3.11",
-    "torch": "2.13.0",
+    "python": "3.14",
+    "torch": "2.16.0",
     "pyzmq": "27.3.0",
     "libzmq": "4.3.5",
 }

@@ -40,8 +40,7 @@ def cpu_quota(root: Path = CGROUPS) -> int | None:
 
 def usable_cores() -> int:
     """Returns the number of processors on which this process may run, capped by any quota."""
-    has_affinity = hasattr(os, "sched_getaffinity")
-    count = len(os.sched_getaffinity(0)) if has_affinity else os.cpu_count() or 1
+    count = os.process_cpu_count() or 1
     return min(count, cpu_quota() or count)
 
 

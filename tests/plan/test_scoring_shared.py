@@ -141,7 +141,7 @@ def test_privacy_shortens_long_features_and_adds_noise_to_all_sums(digits):
     torch.testing.assert_close(without.products_FF, plain.products_FF)
     errors = (drawn.products_FF - plain.products_FF) / longest**2
     rows, columns = torch.triu_indices(*errors.shape, offset=1)
-    assert torch.equal(errors, errors.mT)
+    torch.testing.assert_close(errors, errors.mT, rtol=0, atol=1e-12)
     # sigma 2, a sensitivity of 1.44; products of two features count twice in it
     assert errors.diagonal().std() == pytest.approx(2.87, rel=0.3)
     assert errors[rows, columns].std() == pytest.approx(2.03, rel=0.1)

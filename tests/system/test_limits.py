@@ -49,7 +49,7 @@ def test_images_that_exceed_the_free_memory_are_refused_before_they_are_read(mon
 )
 def test_a_quota_limits_the_threads_of_libraries(monkeypatch, quota, given, threads):
     monkeypatch.setattr(limits, "cpu_quota", lambda: quota)
-    monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(64), raising=False)
+    monkeypatch.setattr(os, "process_cpu_count", lambda: 64)
     environment = {"OMP_NUM_THREADS": given} if given else {}
     limits.limit_threads(environment)
     assert environment.get("OMP_NUM_THREADS") == threads

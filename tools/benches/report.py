@@ -54,7 +54,7 @@ def this_machine() -> Machine:
 
     return Machine(
         cpu=_cpu_name(Path("/proc/cpuinfo")),
-        cores=len(os.sched_getaffinity(0)),
+        cores=os.process_cpu_count(),
         caches=_caches(Path("/sys/devices/system/cpu/cpu0/cache")),
         memory_gb=round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 1e9),
         python=platform.python_version(),

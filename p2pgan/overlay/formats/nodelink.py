@@ -95,7 +95,7 @@ def parse(text: str, at: str) -> RawGraph:
         place = f"{at}: line {error.lineno}, column {error.colno}"
         line = text.split("\n")[error.lineno - 1]
         hint = syntax_hint(line[max(0, error.colno - 20) : error.colno + 5])
-        if text[: error.pos].rstrip().endswith(",") and text.startswith(("]", "}"), error.pos):
+        if "trailing comma" in error.msg:
             hint = "remove the comma after the last item"
         message = f"the file is not valid JSON: {error.msg}"
         raise OverlayError(message=message, at=place, hint=hint) from None

@@ -268,7 +268,7 @@ class NodewiseExchange:
             for sender, details in noted.details().items()
         }
         given = [np.array([*noted.weights().values()]) for noted in notes]
-        columns = [np.append(sources, node) for node, (sources, _, _) in enumerate(heard)]
+        columns = [np.r_[sources, node] for node, (sources, _, _) in enumerate(heard)]
         values = [np.append(used, 1 - used.sum()) for used in given]
         starts = np.cumsum([0, *map(len, columns)])
         shape = (len(heard), len(heard))

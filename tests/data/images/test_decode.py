@@ -2,7 +2,7 @@
 
 import numpy as np
 import pytest
-from PIL import Image, TiffImagePlugin
+from PIL import Image
 
 from p2pgan.data.images.decode import read_image
 from p2pgan.data.images.fitting import fitted
@@ -71,10 +71,9 @@ def test_every_page_of_a_tiff_file_is_an_image(tmp_path):
 
 @pytest.mark.parametrize(("subfile", "grays"), [(1, [10, 30]), (2, [10, 20, 30]), (4, [10, 30])])
 def test_a_thumbnail_or_a_mask_in_a_tiff_file_is_no_page(tmp_path, subfile, grays):
-    with TiffImagePlugin.AppendingTiffWriter(tmp_path / "slide.tif", new=True) as file:
-        for gray, kind in ((10, 0), (20, subfile), (30, 0)):
-            Image.new("L", (16, 8), gray).save(file, "TIFF", tiffinfo={254: kind})
-            file.newFrame()
+    first, second, third = (Image.new("L", (16, 8), gray) for gray in (10, 20, 30))
+    second.encoderinfo = {"tiffinfo": {254: subfile}}
+    first.save(tmp_path / "slide.tif", save_all=True, append_images=[second, third])
     assert [
         page.pixels[0, 0, 0] for page in read_image(Rules(), tmp_path / "slide.tif", GREY).pages
     ] == grays

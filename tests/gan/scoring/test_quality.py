@@ -61,12 +61,9 @@ def test_training_images_are_copies(yardstick, train):
     copies, real = yardstick.quality(train[:400]), yardstick.real(train[:400])
     assert (copies.nearest, copies.copies, copies.copies_limit) == (0, 1, 0.05)
     assert copies.nearest_samples == 400
-    assert real == dataclasses.replace(
-        copies,
-        nearest=yardstick.quality(yardstick.test_MCHW).nearest,
-        nearest_samples=197,
-        copies=1 / 197,
-    )
+    nearest = yardstick.quality(yardstick.test_MCHW).nearest
+    expected = dataclasses.replace(copies, nearest=nearest, nearest_samples=197, copies=1 / 197)
+    np.testing.assert_equal(real.numbers(), expected.numbers())
 
 
 def test_the_yardstick_finds_faded_copies(yardstick, train):
@@ -183,7 +180,7 @@ def test_numbers_in_a_row_and_back(figures, count, shares):
     row = quality.numbers()
     assert len(row) == FIGURES + len(shares)
     again = Quality.of_numbers([float(number) for number in row])
-    assert again == quality
+    np.testing.assert_equal(dataclasses.asdict(again), dataclasses.asdict(quality))
     assert isinstance(again.samples, int)
 
 
