@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pgan.errors import P2PGanError
 from p2pgan.system.locks import LOCK_FILE
@@ -151,7 +151,6 @@ NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
 
 _ROOM_PATIENCE_S, _ROOM_AGAIN_S = 1800.0, 1.0
 _waiting: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("waiting", default=None)
-_Result = TypeVar("_Result")
 
 
 @contextmanager
@@ -167,7 +166,7 @@ def waiting_for_room(say: Callable[[str], None]) -> Iterator[None]:
         _waiting.reset(token)
 
 
-def with_room(write: Callable[[], _Result]) -> _Result:
+def with_room[Result](write: Callable[[], Result]) -> Result:
     """Calls `write` and returns its result.
 
     Inside a `waiting_for_room` block, the call is repeated every second while the disk is full.

@@ -117,7 +117,7 @@ def styled() -> Iterator[None]:
         yield
 
 
-def new_figure(height: float, width: float = COLUMN_INCHES, caption: str = "") -> "Figure":
+def new_figure(height: float, width: float = COLUMN_INCHES, caption: str = "") -> Figure:
     """Returns an empty figure; sizes are in inches."""
     from matplotlib.backends.backend_agg import FigureCanvasAgg
     from matplotlib.figure import Figure
@@ -128,7 +128,7 @@ def new_figure(height: float, width: float = COLUMN_INCHES, caption: str = "") -
 
 
 @styled()
-def rendered(figure: "Figure", form: str) -> bytes:
+def rendered(figure: Figure, form: str) -> bytes:
     """Renders the figure as `png`, `pdf` or `svg`. The first call freezes its layout."""
     if engine := figure.get_layout_engine():
         without_mathtext(figure)
@@ -141,7 +141,7 @@ def rendered(figure: "Figure", form: str) -> bytes:
     return file.getvalue()
 
 
-def publish(figure: "Figure", path: Path) -> None:
+def publish(figure: Figure, path: Path) -> None:
     """Saves a figure at `path` as PNG, PDF and SVG, and its caption as a `.txt` file.
 
     Raises:
@@ -170,14 +170,14 @@ def marker(series: int, points: int = 1) -> dict[str, Any]:
 
 
 @cache
-def ramp(stops: tuple[str, ...] = AMOUNTS) -> "Colormap":
+def ramp(stops: tuple[str, ...] = AMOUNTS) -> Colormap:
     """Returns a colormap that interpolates between evenly spaced colors."""
     from matplotlib.colors import LinearSegmentedColormap
 
     return LinearSegmentedColormap.from_list("ramp", [*stops], 32)
 
 
-def color_bar(axes: "Axes", colors: "ScalarMappable", **place: Any) -> "Colorbar":
+def color_bar(axes: Axes, colors: ScalarMappable, **place: Any) -> Colorbar:
     """Adds a color bar beside `axes`, drawn so that PDF and SVG show no gaps between its colors."""
     bar = axes.figure.colorbar(colors, **{"ax": axes, "aspect": 30, "pad": 0.02, **place})
     assert bar.solids is not None
@@ -192,7 +192,7 @@ def short(name: str, letters: int = 20) -> str:
     return name if len(name) <= letters else f"{name[: half - 1]}…{name[-half:]}"
 
 
-def name_ticks(axis: "Axis", names: Sequence[str], most: int) -> None:
+def name_ticks(axis: Axis, names: Sequence[str], most: int) -> None:
     """Labels the ticks 0, 1, 2, … with names, thinned out evenly to at most `most`."""
     step = max(1, -(-len(names) // most))
     axis.set_ticks(range(0, len(names), step), [short(name) for name in names[::step]])
@@ -200,7 +200,7 @@ def name_ticks(axis: "Axis", names: Sequence[str], most: int) -> None:
 
 
 def class_bars(
-    axes: "Axes", nodes: Sequence[str], classes: Sequence[str], counts_NC: npt.NDArray[Any]
+    axes: Axes, nodes: Sequence[str], classes: Sequence[str], counts_NC: npt.NDArray[Any]
 ) -> None:
     """Draws how many images of each class every node has, as one stacked bar per node.
 

@@ -19,11 +19,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import ModuleType
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from p2pgan.errors import ConfigError, P2PGanError, nearest
-
-Value = TypeVar("Value")
 
 OWN: Final = "own"
 
@@ -90,7 +88,7 @@ def one_line(text: str) -> str:
     return ascii(text)[1:-1][:LINE_MAX]
 
 
-class Registry(Generic[Value]):
+class Registry[Value]:
     """Holds the user-written objects of one kind, such as losses, that this process has loaded.
 
     They are stored under names of the form `own-LABEL-DIGEST` (see `own_name`).

@@ -61,10 +61,10 @@ class Part:
     labels: Tensor
 
     @classmethod
-    def from_arrays(cls, images: np.ndarray, labels: np.ndarray) -> "Part":
+    def from_arrays(cls, images: np.ndarray, labels: np.ndarray) -> Part:
         return cls(torch.from_numpy(to_float(images)), torch.from_numpy(labels))
 
-    def at(self, positions: np.ndarray) -> "Part":
+    def at(self, positions: np.ndarray) -> Part:
         chosen = torch.from_numpy(positions)
         return Part(self.images[chosen], self.labels[chosen])
 

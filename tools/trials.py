@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 
@@ -53,7 +53,6 @@ WATCHED: Final = MembershipConfig(preset="lan", probe_s=2.0, suspicion=1.5)
 Suspicions are short, so that views heal well before the end.
 """
 
-Choice = TypeVar("Choice")
 
 FINALS: Final = (*("none",) * 6, "agree", "average")
 
@@ -156,7 +155,7 @@ def command(seed: int, nodes: int, *, watched: bool, statistics: bool) -> str:
     return f"python -m tools.dst --seed {seed} --nodes {nodes}{flags}"
 
 
-def _one_of(choices: Sequence[Choice], rng: np.random.Generator) -> Choice:
+def _one_of[Choice](choices: Sequence[Choice], rng: np.random.Generator) -> Choice:
     return choices[int(rng.integers(len(choices)))]
 
 

@@ -1,7 +1,7 @@
 """The types of arguments that take objects as well as names."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 import numpy.typing as npt
 from torch import Tensor, nn
@@ -20,15 +20,15 @@ class Graph(Protocol):
     def is_multigraph(self) -> bool: ...
 
 
-Array: TypeAlias = npt.NDArray[Any] | Tensor
-Labels: TypeAlias = Array | Sequence[int] | Sequence[str]
-Split: TypeAlias = tuple[Array, Array, Array, Array]
-Images: TypeAlias = Array | tuple[Array, Labels] | Split | Dataset[Any] | DataLoader[Any] | PathLike
-Data: TypeAlias = Images | Sequence[Images] | Mapping[Any, Images]
+type Array = npt.NDArray[Any] | Tensor
+type Labels = Array | Sequence[int] | Sequence[str]
+type Split = tuple[Array, Array, Array, Array]
+type Images = Array | tuple[Array, Labels] | Split | Dataset[Any] | DataLoader[Any] | PathLike
+type Data = Images | Sequence[Images] | Mapping[Any, Images]
 
-Pair: TypeAlias = Model | tuple[nn.Module, nn.Module]
-ModelLike: TypeAlias = str | Pair | Learner | Task | Callable[[], Pair | Learner | Task]
-AlgorithmLike: TypeAlias = str | Algorithm
-LossLike: TypeAlias = str | Loss
-RuleLike: TypeAlias = str | Rule | Callable[..., Tensor]
-OverlayLike: TypeAlias = PathLike | Graph | Sequence[Graph] | Callable[[], Iterable[Graph]]
+type Pair = Model | tuple[nn.Module, nn.Module]
+type ModelLike = str | Pair | Learner | Task | Callable[[], Pair | Learner | Task]
+type AlgorithmLike = str | Algorithm
+type LossLike = str | Loss
+type RuleLike = str | Rule | Callable[..., Tensor]
+type OverlayLike = PathLike | Graph | Sequence[Graph] | Callable[[], Iterable[Graph]]

@@ -5,7 +5,7 @@ import inspect
 import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 import numpy as np
 
@@ -25,10 +25,8 @@ from p2pgan.plan.reading import picture_shape
 from p2pgan.text.notes import warn
 from p2pgan.user_code import is_own as is_users
 
-Function = TypeVar("Function", bound=Callable[..., object])
 
-
-def with_settings(function: Function) -> Function:
+def with_settings[Function: Callable[..., object]](function: Function) -> Function:
     """Decorates a function that takes every setting as a keyword argument.
 
     Its signature lists them, so that notebooks can complete the names, which they cannot do from
@@ -154,6 +152,6 @@ def _overlay_name(graph: object) -> str:
     overlay = overlay_of_graph(graph)
     try:
         return keep(overlay)
-    except (OSError, OverlayError):  # an unwritable cache must not stop the run
+    except OSError, OverlayError:  # an unwritable cache must not stop the run
         files.write(overlay, path := temporary("graph.json"))
         return str(path)

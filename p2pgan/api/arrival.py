@@ -81,7 +81,7 @@ class EditionAtSite:
         """The latest edition comes first, and of one edition the run in `--out`."""
 
     @classmethod
-    def of(cls, config: RunConfig, node: str, out: Path | None) -> "EditionAtSite | None":
+    def of(cls, config: RunConfig, node: str, out: Path | None) -> EditionAtSite | None:
         """Returns the edition of a node's group file, or `None` if the run has none."""
         group = listed_in(config.overlay)
         if group is None or not is_group(group) or node not in group.nodes:
@@ -447,9 +447,7 @@ class Arrival:
     account: Account = field(default_factory=dict)
 
     @classmethod
-    def new(
-        cls, config: RunConfig, node: str, edition: EditionAtSite | None, say: Say
-    ) -> "Arrival":
+    def new(cls, config: RunConfig, node: str, edition: EditionAtSite | None, say: Say) -> Arrival:
         """Returns the first start of a node in a run."""
         arrival = cls(node=node, waits=config.daemon.start_wait_s > 0, edition=edition)
         if edition is not None:
@@ -467,7 +465,7 @@ class Arrival:
     @classmethod
     def resumed(
         cls, config: RunConfig, node: str, run: RunDirectory, given: Collection[str]
-    ) -> "Arrival":
+    ) -> Arrival:
         """Returns a later start. A node that only hands out its result waits for nobody."""
         stored, outcome = stored_config(run), stored_outcome(run, node)
         is_longer = (config.minutes, config.iterations) != (stored.minutes, stored.iterations)

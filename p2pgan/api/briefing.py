@@ -45,7 +45,7 @@ class Forecast(NamedTuple):
     """Whether it is for a daemon, which gives the notice on privacy itself."""
 
     @classmethod
-    def of(cls, plan: LoadedPlan, *, is_one_node: bool = False) -> "Forecast":
+    def of(cls, plan: LoadedPlan, *, is_one_node: bool = False) -> Forecast:
         """Estimates the time per iteration by briefly training a throwaway copy of one node.
 
         With `is_one_node`, the estimate is for a machine that runs only one of the nodes.

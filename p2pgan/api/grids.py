@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from p2pgan.comparison.grid import Grid, Recipe
 
 
-def recipe_named(name: str | None) -> "Recipe | None":
+def recipe_named(name: str | None) -> Recipe | None:
     """Returns the recipe (a preset of settings for a comparison) `name`; `None` without a name.
 
     Raises:
@@ -41,7 +41,7 @@ def recipe_layers(name: str | None) -> tuple[Layer, ...]:
     return () if recipe is None else ((recipe.settings, recipe.at),)
 
 
-def described(recipe: "Recipe") -> dict[str, Any]:
+def described(recipe: Recipe) -> dict[str, Any]:
     """Returns a recipe's description and node count, for the list that the command line shows."""
     return {**recipe.about_it(), "simulated_nodes": usual_nodes(recipe.config)}
 
@@ -104,8 +104,8 @@ class GivenAxes(NamedTuple):
 
 
 def base_of(
-    sources: Sources, named: "Recipe | None", directory: "ComparisonDirectory"
-) -> "tuple[RunConfig, Grid | None]":
+    sources: Sources, named: Recipe | None, directory: ComparisonDirectory
+) -> tuple[RunConfig, Grid | None]:
     """Returns the settings common to a comparison's runs, and its default grid of runs.
 
     The grid comes from the recipe `named` or from the comparison already in `directory`; it is
@@ -137,14 +137,14 @@ def base_of(
     return sources.config(layer), there
 
 
-def clock_for(directory: "ComparisonDirectory", asked: str | None) -> str | None:
+def clock_for(directory: ComparisonDirectory, asked: str | None) -> str | None:
     """Returns the clock that the user names, or else that of the existing comparison, if any."""
     return directory.read().clock if asked is None and directory.is_there else asked
 
 
 def grid_from(
-    base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axes: GivenAxes
-) -> "Grid":
+    base: RunConfig, given: Mapping[str, Any], named: Grid | None, axes: GivenAxes
+) -> Grid:
     """Returns the algorithms, node counts, seeds and other values that a comparison combines.
 
     Each list comes from `axes` if it is given there, else from the user's single value (such as

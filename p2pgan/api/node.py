@@ -159,7 +159,7 @@ class Node:
         """
         try:
             return msgspec.structs.asdict(self._ask(control.StatusRequest()))
-        except (ConfigError, TransportError):
+        except ConfigError, TransportError:
             if not self._daemon.ended.wait(control.ANSWER_TIMEOUT_S):
                 raise
         log = RunDirectory(self._result().path).node_events(self.id)

@@ -31,7 +31,7 @@ class NodeOptions(NamedTuple):
     insecure: bool
     data: str | None = None
 
-    def named(self, config: "RunConfig") -> "NodeOptions":
+    def named(self, config: RunConfig) -> NodeOptions:
         """Returns a copy in which a missing `id` is taken from the folder `config.keys`.
 
         That works if the overlay lists exactly one of its keys, or it holds only one key pair.
@@ -43,7 +43,7 @@ class NodeOptions(NamedTuple):
             return self
         return self._replace(id=id_by_key(Path(config.keys), listed_in(config.overlay)))
 
-    def resumed(self, directory: "RunDirectory") -> "NodeOptions":
+    def resumed(self, directory: RunDirectory) -> NodeOptions:
         """Returns a copy in which a missing `id` is taken from the run directory to resume.
 
         That works if exactly one node has a log there.
@@ -53,7 +53,7 @@ class NodeOptions(NamedTuple):
             return self
         return self._replace(id=logs[0].parent.name)
 
-    def local(self, config: "RunConfig") -> "RunConfig":
+    def local(self, config: RunConfig) -> RunConfig:
         """Returns `config` with the options `data` and `http` applied, where they are set."""
         from msgspec.structs import replace
 

@@ -91,7 +91,7 @@ class Request:
     """What warnings call it."""
 
     @classmethod
-    def of(cls, sources: Sources, clock: Clock, *beneath: Layer) -> "Request":
+    def of(cls, sources: Sources, clock: Clock, *beneath: Layer) -> Request:
         """Returns the request for all nodes. Settings `beneath` override only the defaults."""
         config, given, minutes = sources.config(*beneath), {*flat(sources.given())}, None
         if config.minutes and clock == "torchrun":

@@ -152,7 +152,7 @@ class VirtualBar(Bar):
         self._first: tuple[float, float] | None = None
         """The time and the completed fraction at the first report."""
 
-    def show(self, now: "virtual.Progress") -> None:
+    def show(self, now: virtual.Progress) -> None:
         """Shows the run's progress, scores and remaining time."""
         first_s, first = self._first = self._first or (time.monotonic(), now.share)
         left = _left(time_left_s(now.share - first, 1 - first, time.monotonic() - first_s))
@@ -171,7 +171,7 @@ class DaemonBar(Bar):
     def __init__(self, console: Console) -> None:
         super().__init__(console, "starting")
 
-    def show(self, now: "UpProgress") -> None:
+    def show(self, now: UpProgress) -> None:
         """Shows the daemons' progress and scores, and the slowest one's remaining time."""
         rest = f"{now.ready} of {now.nodes} nodes up", _left(now.left_s)
         done, total = (
@@ -259,7 +259,7 @@ def round_progress(
 @contextmanager
 def virtual_progress(
     *, is_shown: bool = True, tracking: Tracking | None = None
-) -> Iterator[tuple[Callable[["virtual.Progress"], None], Callable[[], None]]]:
+) -> Iterator[tuple[Callable[[virtual.Progress], None], Callable[[], None]]]:
     """Shows a progress bar for a simulation in virtual time, and yields two callbacks for it.
 
     Call the first with each progress report, and the second when the user presses Ctrl-C.
@@ -267,7 +267,7 @@ def virtual_progress(
     console = _Console(stderr=True, quiet=not is_shown)
     bar = VirtualBar(console)
 
-    def show(now: "virtual.Progress") -> None:
+    def show(now: virtual.Progress) -> None:
         if tracking and now.directory:
             tracking.follow(now.directory.path)
         bar.show(now)

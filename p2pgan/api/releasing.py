@@ -73,7 +73,7 @@ class LastCheck:
 
 def _are_same(a: Dataset, b: Dataset) -> bool:
     compared = attrgetter("images", "test_images", "patients", "test_patients")
-    return all(map(np.array_equal, compared(a), compared(b)))
+    return all(map(np.array_equal, compared(a), compared(b), strict=False))
 
 
 def examined(run: Run, nodes: list[str], compare: Compare, *, accept_leak: bool) -> Finding:

@@ -227,7 +227,7 @@ class Run:
         """Whether Ctrl-C stopped the simulation or `p2pgan up` early."""
         return bool(self.summary.get("interrupted"))
 
-    def at_checkpoint(self, checkpoint: Kept) -> "Run":
+    def at_checkpoint(self, checkpoint: Kept) -> Run:
         """Returns a view of this run that loads another checkpoint of each node.
 
         `"last"` is the latest, `"best"` the one with the lowest FID, and `"personal"` the one that
@@ -519,7 +519,7 @@ class Run:
         with self._real(data) as place:
             return self._evaluation(samples, place, node, everybody=everybody).copies(path)
 
-    def plot(self) -> "Figure":
+    def plot(self) -> Figure:
         """Returns a figure of score curves and samples, to show in a notebook or `savefig`.
 
         Like `sample`, it leaves out copies of training images, and any generator that copies.
@@ -593,7 +593,7 @@ class Run:
         source = Source(self._saved.directory, self.path, self._own or "")
         send(source, targets_of(to, "to"), to_stderr, follow=follow)
 
-    def save(self, out: PathLike) -> "Run":
+    def save(self, out: PathLike) -> Run:
         """Copies the run, such as a temporary one, to a new or empty folder; returns the copy.
 
         Raises:

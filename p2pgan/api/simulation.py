@@ -114,9 +114,9 @@ def simulated(
     out: Path | RunDirectory | None,
     tracking: Tracking | None = None,
     is_shown: bool = True,
-    ranks: "Ranks | None" = None,
-    watch: "Callable[[Simulation], None]" = lambda simulation: None,
-) -> "Finished":
+    ranks: Ranks | None = None,
+    watch: Callable[[Simulation], None] = lambda simulation: None,
+) -> Finished:
     """Runs a plan in lockstep or in virtual time, with a progress bar if it `is_shown`.
 
     Args:
@@ -147,7 +147,7 @@ def simulated(
 
 def _in_virtual_time(
     start: Start, out: Path | RunDirectory | None, tracking: Tracking | None, is_shown: bool
-) -> "Finished":
+) -> Finished:
     from p2pgan.sim.virtual import replay
     from p2pgan.sim.virtual.run import simulate
 

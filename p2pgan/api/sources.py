@@ -45,7 +45,7 @@ NOT_CONFIGURATION = frozenset({"P2PGAN_DATA_DIR", "P2PGAN_WEIGHTS_DIR"})
 _OF_MACHINES = ("daemon.", "engine.", "keys")
 """The beginnings of keys that say how a machine is used, and not what is trained."""
 
-_WHERE: "Mapping[Clock, str]" = {
+_WHERE: Mapping[Clock, str] = {
     "virtual": "`--clock virtual`",
     "lockstep": "a simulation in lockstep",
     "daemons": "daemons",
@@ -96,11 +96,11 @@ class Sources:
         """Whether the file is the `run.toml` of an earlier run."""
         return self.file is not None and RUN_TABLE in read_tables(self.file)
 
-    def with_options(self, **options: Any) -> "Sources":
+    def with_options(self, **options: Any) -> Sources:
         """Returns a copy with further options, which a command declares itself."""
         return replace(self, options={**self.options, **options})
 
-    def with_sites(self, paths: Sequence[PathLike]) -> "Sources":
+    def with_sites(self, paths: Sequence[PathLike]) -> Sources:
         """Returns a copy whose `dataset` has one site for each of `paths`, if there are any."""
         for path in paths:
             if SITE_SEPARATOR in str(absolute(path)):
@@ -109,7 +109,7 @@ class Sources:
         listed = "".join(f"{absolute(path)}{SITE_SEPARATOR}" for path in paths)
         return self._with_images(paths, f"sites:{listed}")
 
-    def with_data(self, paths: Sequence[PathLike]) -> "Sources":
+    def with_data(self, paths: Sequence[PathLike]) -> Sources:
         """Returns a copy whose `dataset` is set from the paths given with `--data`.
 
         A single path is split among the nodes. With several, each path is one node's data.
@@ -118,7 +118,7 @@ class Sources:
             return self.with_sites(paths)
         return self._with_images(paths, f"folder:{absolute(paths[0])}")
 
-    def _with_images(self, paths: Sequence[PathLike], dataset: str) -> "Sources":
+    def _with_images(self, paths: Sequence[PathLike], dataset: str) -> Sources:
         from p2pgan.data.images.archive import archive_of
 
         if not paths:
@@ -152,7 +152,7 @@ class Sources:
                 error.at = f"{self.file}: {key}"
             raise
 
-    def unread(self, config: RunConfig, clock: "Clock | None" = None) -> str:
+    def unread(self, config: RunConfig, clock: Clock | None = None) -> str:
         """Returns a line that names the given settings that have no effect; empty if none.
 
         Raises:
@@ -169,7 +169,7 @@ class Sources:
             for reason, keys in idle(config, clock, flat(self.given())).items()
         )
 
-    def unread_by_all(self, configs: Sequence[RunConfig], clock: "Clock") -> str:
+    def unread_by_all(self, configs: Sequence[RunConfig], clock: Clock) -> str:
         """Returns a line that names the given settings that no run of a comparison reads."""
         from p2pgan.plan.compatibility import idle
 
@@ -298,11 +298,11 @@ def check_clock(config: RunConfig, clock: str) -> None:
         )
 
 
-def check_clock_applies(keys: Iterable[str], configs: Sequence[RunConfig], clock: "Clock") -> None:
+def check_clock_applies(keys: Iterable[str], configs: Sequence[RunConfig], clock: Clock) -> None:
     """Refuses a key that `clock` would ignore in all `configs`, unlike another clock."""
     from p2pgan.plan.compatibility import idle
 
-    def is_read(key: str, by: "Clock") -> bool:
+    def is_read(key: str, by: Clock) -> bool:
         return any(not idle(config, by, [key]) for config in configs)
 
     for key in keys:

@@ -130,7 +130,7 @@ class Withdrawal:
     """Whether parts may have trained on other sites' images than their own."""
 
     @classmethod
-    def of(cls, run: Run, site: str) -> "Withdrawal":
+    def of(cls, run: Run, site: str) -> Withdrawal:
         """Plans the withdrawal of the site with this name or node id. It changes nothing.
 
         Raises:
@@ -177,7 +177,7 @@ class Withdrawal:
         last = (directory.checkpoint(one) for one in {*self.run.saved_nodes} - {*erasure.nodes})
         return any(erasure.held_slots(path) - {*erasure.slots} for path in last)
 
-    def _of_earlier_results(self) -> Iterator["Withdrawal"]:
+    def _of_earlier_results(self) -> Iterator[Withdrawal]:
         for earlier in (Run.open(one.path) for one in earlier_runs(self.run.directory)):
             if earlier.model.sites and self.node in _known_nodes(earlier):
                 yield Withdrawal.of(earlier, self.node)

@@ -171,7 +171,7 @@ def compare(
         raise _unfinished(failed, directory)
 
 
-def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
+def _show(directory: ComparisonDirectory, *, json: bool) -> None:
     """Writes a comparison's tables and figures into its directory, and prints its main results."""
     from p2pgan.api.releasing import sampler_for_figure
     from p2pgan.comparison.results import write_results
@@ -188,7 +188,7 @@ def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
         typer.echo("\n".join(map(printable, _outcome_lines(directory))))
 
 
-def _outcome_lines(directory: "ComparisonDirectory") -> list[str]:
+def _outcome_lines(directory: ComparisonDirectory) -> list[str]:
     """Returns how the runs have ended. A failed run is a result, and fails no comparison."""
     from p2pgan.stored.summaries import outcome_in
 
@@ -207,7 +207,7 @@ def _outcome_lines(directory: "ComparisonDirectory") -> list[str]:
     return ["", f"outcome: {finished} finished{''.join(others)}", written, following]
 
 
-def _unfinished(failed: int, directory: "ComparisonDirectory") -> P2PGanError:
+def _unfinished(failed: int, directory: ComparisonDirectory) -> P2PGanError:
     return P2PGanError(
         message=f"{failed} of the comparison's training jobs did not finish",
         at=str(directory.jobs),
@@ -265,10 +265,10 @@ def _check_nothing_said(sources: Sources, own: Sequence[object]) -> None:
 def grid_of(
     base: RunConfig,
     given: Mapping[str, Any],
-    named: "Grid | None",
+    named: Grid | None,
     axes: Axes,
     clock: str | None = None,
-) -> "Grid":
+) -> Grid:
     """Returns the grid of runs to compare, from the options as typed on the command line.
 
     Args:
@@ -344,8 +344,8 @@ def _whole(text: str) -> int:
 
 def _train(
     base: RunConfig,
-    design: "Design",
-    directory: "ComparisonDirectory",
+    design: Design,
+    directory: ComparisonDirectory,
     track: list[str] | None,
     cluster: Cluster | None,
 ) -> tuple[bool, int]:

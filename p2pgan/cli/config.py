@@ -114,7 +114,7 @@ def config(
 
 
 def _of_new_run(
-    sources: Sources, data: Sequence[PathLike], command: _Command, clock: "Clock"
+    sources: Sources, data: Sequence[PathLike], command: _Command, clock: Clock
 ) -> tuple[dict[str, Any], dict[str, str]]:
     """Returns the values that `command` would give a new run, and the reasons for them, by key.
 

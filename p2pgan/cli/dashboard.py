@@ -23,7 +23,7 @@ KeysOption = Annotated[
 ]
 
 
-def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
+def mirror_of(members: Sequence[str], keys: Path | None) -> Mirror:
     """Returns an object that copies the logs of a remote run to this machine.
 
     `members` are addresses of the run's nodes, and `keys` is the folder with the user's key pair.

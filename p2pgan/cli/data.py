@@ -215,7 +215,7 @@ def partition(
             typer.echo(f"picture: {out}")
 
 
-def _shared(config: "RunConfig") -> "Dataset":
+def _shared(config: RunConfig) -> Dataset:
     """Loads the one data set that a run splits among its nodes."""
     from p2pgan.data.datasets import DATASETS, load
 
@@ -229,7 +229,7 @@ def _shared(config: "RunConfig") -> "Dataset":
     return data
 
 
-def _of_sites(dataset: str) -> "tuple[list[str], Dataset, list[Indices]]":
+def _of_sites(dataset: str) -> tuple[list[str], Dataset, list[Indices]]:
     """Loads a `sites:PATH` data set, which has one subfolder of images per node.
 
     Returns the node names, the combined data set, and the indices of each node's training images.
@@ -242,13 +242,13 @@ def _of_sites(dataset: str) -> "tuple[list[str], Dataset, list[Indices]]":
     return list(images.sites), images.dataset, shards
 
 
-def _state_line(state: "DatasetState") -> str:
+def _state_line(state: DatasetState) -> str:
     shape = " x ".join(str(size) for size in state.image_shape)
     images = f"{state.train_images:,} + {state.test_images:,} of {shape}" if shape else ""
     return f"{state.name:<8}  {state.state:<8}  {images:<28}  {state.note}".rstrip()
 
 
-def _shard_lines(shards: Sequence["Shard"], classes: int) -> list[str]:
+def _shard_lines(shards: Sequence[Shard], classes: int) -> list[str]:
     """Returns the lines of a table with each node's number of images, in total and per class."""
     width = max(5, *(len(str(shard.size)) for shard in shards))
     header = [f"{'node':<8}", f"{'images':>7}", *(f"{label:>{width}}" for label in range(classes))]

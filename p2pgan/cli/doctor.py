@@ -84,7 +84,7 @@ def doctor(
         raise typer.Exit(1)
 
 
-def _device(device: str) -> Iterator["Finding"]:
+def _device(device: str) -> Iterator[Finding]:
     from p2pgan.daemon.doctor import Finding
     from p2pgan.gan.scoring import dino, efficientnet, resnet
     from p2pgan.plan.device_check import trials
@@ -103,7 +103,7 @@ def _device(device: str) -> Iterator["Finding"]:
         )
 
 
-def _missing(check: str, *files: "HubFile") -> Iterator["Finding"]:
+def _missing(check: str, *files: HubFile) -> Iterator[Finding]:
     """Gets files of pretrained weights, and yields a warning for the first that cannot be had."""
     from p2pgan.daemon.doctor import Finding
     from p2pgan.gan.scoring import resnet
@@ -115,7 +115,7 @@ def _missing(check: str, *files: "HubFile") -> Iterator["Finding"]:
         yield Finding(check=check, verdict="warning", found=error.message, hint=error.hint)
 
 
-def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | None":
+def _place(overlay: str | None, id: str | None, keys: Path | None) -> Place | None:
     """Returns the address, neighbors and keys of node `id` in the graph file `overlay`.
 
     Returns `None` if none of the three options was given.
@@ -148,7 +148,7 @@ def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | N
     return place
 
 
-def _ports(place: "Place", listen_s: float) -> Iterator["Finding"]:
+def _ports(place: Place, listen_s: float) -> Iterator[Finding]:
     """Tests whether the node can listen on its address and reach each neighbor; yields the results.
 
     It keeps listening, and retries neighbors that do not respond, for `listen_s` seconds.
@@ -171,7 +171,7 @@ def _ports(place: "Place", listen_s: float) -> Iterator["Finding"]:
     yield from findings.values()
 
 
-def _print(findings: list["Finding"], *, as_json: bool) -> None:
+def _print(findings: list[Finding], *, as_json: bool) -> None:
     if as_json:
         print_json({"findings": [asdict(finding) for finding in findings]})
         return

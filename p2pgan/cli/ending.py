@@ -43,7 +43,7 @@ def second_interrupt_exits(command: str) -> Iterator[None]:
 
 
 def print_ending(
-    directory: "RunDirectory",
+    directory: RunDirectory,
     summary: Mapping[str, Any],
     command: str,
     *,
@@ -63,7 +63,7 @@ def print_ending(
             typer.echo(printable(line))
 
 
-def _following(directory: "RunDirectory", summary: Mapping[str, Any], command: str) -> str:
+def _following(directory: RunDirectory, summary: Mapping[str, Any], command: str) -> str:
     from p2pgan.config.scorers import OF_SINGLE
     from p2pgan.record.problems import next_command
     from p2pgan.stored.summaries import outcome_in

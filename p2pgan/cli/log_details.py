@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 Run = Annotated[Path, run_argument("A run directory, its zip or tar, or a single log.")]
 
 
-def opened(run: Path, *, is_raw: bool) -> "Log":
+def opened(run: Path, *, is_raw: bool) -> Log:
     """Opens a log. Its sites have their names, unless the output is raw or for programs."""
     from p2pgan.record.rundir import open_log
     from p2pgan.views.site_names import named
@@ -106,8 +106,8 @@ def traffic(run: Run, as_json: JsonOption = False) -> None:
 
 
 def _predicted(
-    measured: "MeasuredTraffic", at: str
-) -> tuple[Mapping[str, "Prediction"], dict[str, Any]]:
+    measured: MeasuredTraffic, at: str
+) -> tuple[Mapping[str, Prediction], dict[str, Any]]:
     """Returns the traffic that a run's settings predict: by kind, and of one communication."""
     from msgspec.structs import replace
 

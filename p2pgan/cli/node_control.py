@@ -33,7 +33,7 @@ _OF_A_NODE = ("node", "peer", "relay")
 
 
 def answers_to(
-    run: Path | None, control: str | None, question: "Request", *, as_json: bool
+    run: Path | None, control: str | None, question: Request, *, as_json: bool
 ) -> list[dict[str, Any]]:
     """Asks the selected nodes, and returns their replies. Only JSON keeps ids for sites' names."""
     answers = _ask_all(_controls(run, control), question)
@@ -86,7 +86,7 @@ def _logged_controls(run: Path | None) -> dict[str, str]:
     return controls
 
 
-def _ask_all(controls: dict[str, str], question: "Request") -> list[dict[str, Any]]:
+def _ask_all(controls: dict[str, str], question: Request) -> list[dict[str, Any]]:
     """Sends a request to all control addresses in `controls` in parallel, and returns the replies.
 
     A reply has the key `error` if its node did not respond or declined.
@@ -100,7 +100,7 @@ def _ask_all(controls: dict[str, str], question: "Request") -> list[dict[str, An
         return [future.result() for future in futures.values()]
 
 
-def _ask(node: str, address: str, question: "Request") -> dict[str, Any]:
+def _ask(node: str, address: str, question: Request) -> dict[str, Any]:
     import msgspec
 
     from p2pgan.daemon.control import Declined, request
@@ -358,7 +358,7 @@ def stop(run: RunOption = None, control: ControlOption = None, json: JsonOption 
 
 
 def _command(
-    run: Path | None, control: str | None, request: "Request", granted: str, *, as_json: bool
+    run: Path | None, control: str | None, request: Request, granted: str, *, as_json: bool
 ) -> None:
     """Sends a request, such as to pause, to running nodes, and prints their replies.
 

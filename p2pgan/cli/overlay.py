@@ -99,14 +99,14 @@ def stats(
         typer.echo(SCHEDULE_LEGEND)
 
 
-def _echo_overlay(overlay: "Overlay") -> None:
+def _echo_overlay(overlay: Overlay) -> None:
     typer.echo(f"{printable(overlay.name)}: {size_text(overlay)}")
     if overlay.description:
         typer.echo(printable(overlay.description))
     _echo_settings(overlay)
 
 
-def _echo_settings(overlay: "Overlay") -> None:
+def _echo_settings(overlay: Overlay) -> None:
     from p2pgan.overlay.group_file import edition_text, is_group, settings_in, settings_text
 
     if is_group(overlay):
@@ -114,7 +114,7 @@ def _echo_settings(overlay: "Overlay") -> None:
         typer.echo(edition_text(overlay))
 
 
-def _labelled(overlay: "Overlay", node: str) -> str:
+def _labelled(overlay: Overlay, node: str) -> str:
     """Returns a node's id, followed by its label from a graph editor if it has one."""
     about = overlay.graph.nodes[node]
     label = str(about.get("label") or about.get("name") or "").strip()
@@ -130,7 +130,9 @@ def _echo_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     cells = [list(map(printable, row)) for row in (columns, *rows)]
     if len(cells[1:]) > WRAPPED_ROWS_MAX:
         widths = [min(PADDING_MAX, max(map(len, column))) for column in zip(*cells, strict=True)]
-        typer.echo("\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in cells))
+        typer.echo(
+            "\n".join("  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in cells)
+        )
         return
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
     for column in zip(*cells, strict=True):

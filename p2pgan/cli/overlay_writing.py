@@ -254,7 +254,7 @@ def new(
         say(f"next: give this file to every site, which runs {_start_command(overlay, out, spec)}")
 
 
-def _last_edition(spec: str) -> "Overlay | None":
+def _last_edition(spec: str) -> Overlay | None:
     from p2pgan.overlay.group_file import is_group, listed_in
 
     if spec and Path(spec).is_dir():
@@ -265,7 +265,7 @@ def _last_edition(spec: str) -> "Overlay | None":
     return listed if listed is not None and is_group(listed) else None
 
 
-def _placed(overlay: "Overlay", *, hub: bool, base: str | None, places: list[str]) -> "Overlay":
+def _placed(overlay: Overlay, *, hub: bool, base: str | None, places: list[str]) -> Overlay:
     """Adds any coordinator, and the addresses of `--address-base` or `--hosts`."""
     from p2pgan.overlay.addresses import numbered_addresses
 
@@ -279,7 +279,7 @@ def _placed(overlay: "Overlay", *, hub: bool, base: str | None, places: list[str
 
 
 def _put_out(
-    overlay: "Overlay", out: Path | None, format: str | None, *, force: bool, as_json: bool
+    overlay: Overlay, out: Path | None, format: str | None, *, force: bool, as_json: bool
 ) -> None:
     from p2pgan.overlay.files import render
 
@@ -290,7 +290,7 @@ def _put_out(
         _tell_written(overlay, out, as_json=as_json)
 
 
-def _start_command(group: "Overlay", out: Path, spec: str) -> str:
+def _start_command(group: Overlay, out: Path, spec: str) -> str:
     from p2pgan.overlay.group_file import settings_in
 
     file, more = shell_word(out.name), "" if group.public_keys else ", with its keys"
@@ -380,7 +380,7 @@ def convert(
 
 def overlay_of(
     spec: str, nodes: int | None, seed: int, *, allow_disconnected: bool = True
-) -> "Overlay":
+) -> Overlay:
     # Disconnected overlays are accepted, so that users can inspect them.
     from p2pgan.overlay.resolve import resolve
     from p2pgan.plan.own_code.loading import admit
@@ -390,7 +390,7 @@ def overlay_of(
     return resolve(admit("overlay", spec), nodes, rng, allow_disconnected=allow_disconnected)
 
 
-def _write(overlay: "Overlay", out: Path, format: str | None, *, force: bool) -> None:
+def _write(overlay: Overlay, out: Path, format: str | None, *, force: bool) -> None:
     from p2pgan.overlay.files import FILE_BYTES_MAX, write
     from p2pgan.text.notes import note
 
@@ -400,7 +400,7 @@ def _write(overlay: "Overlay", out: Path, format: str | None, *, force: bool) ->
         note(f"p2pgan does not read files of more than {FILE_BYTES_MAX >> 20} MiB", str(out))
 
 
-def _tell_written(overlay: "Overlay", out: Path, *, as_json: bool) -> None:
+def _tell_written(overlay: Overlay, out: Path, *, as_json: bool) -> None:
     if as_json:
         nodes, edges = len(overlay.nodes), overlay.graph.number_of_edges()
         print_json({"path": str(out), "name": overlay.name, "nodes": nodes, "edges": edges})
@@ -408,7 +408,7 @@ def _tell_written(overlay: "Overlay", out: Path, *, as_json: bool) -> None:
         typer.echo(f"{out}: {printable(overlay.name)}, {size_text(overlay)}")
 
 
-def size_text(overlay: "Overlay") -> str:
+def size_text(overlay: Overlay) -> str:
     from p2pgan.text.wording import count_text
 
     nodes, edges = len(overlay.nodes), overlay.graph.number_of_edges()

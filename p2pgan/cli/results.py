@@ -59,7 +59,7 @@ LeakOption = Annotated[
 ]
 
 
-def open_run(path: Path, model: str | None, checkpoint: str) -> "Run":
+def open_run(path: Path, model: str | None, checkpoint: str) -> Run:
     """Opens a run's saved networks for a command such as `sample`; notices go to stderr.
 
     `model` names the user's own model code, if any. `checkpoint` is `last`, `best` or `personal`.

@@ -67,7 +67,7 @@ class _Row(msgspec.Struct):
     loss: float | msgspec.UnsetType | None = msgspec.UNSET
 
 
-def _row(run: "RunDirectory") -> _Row:
+def _row(run: RunDirectory) -> _Row:
     """Returns a run's row for the `p2pgan runs` table.
 
     If the run's files cannot be read, the row has the state `damaged`.
@@ -92,7 +92,7 @@ def _row(run: "RunDirectory") -> _Row:
     return _Row(path, written)
 
 
-def _has_only_logs(run: "RunDirectory") -> bool:
+def _has_only_logs(run: RunDirectory) -> bool:
     """Returns whether a run has logs of daemons, and no summary that is as recent as they are."""
     if not set(run.event_files()) - {run.events}:
         return False
@@ -101,7 +101,7 @@ def _has_only_logs(run: "RunDirectory") -> bool:
     return not is_summed_up(run)
 
 
-def _logged_facts(run: "RunDirectory") -> dict[str, Any]:
+def _logged_facts(run: RunDirectory) -> dict[str, Any]:
     """Returns the state, progress and score of daemons, as `logs summary` finds them."""
     from p2pgan.views.stored_outcome import outcome_of
     from p2pgan.views.summary import read_summary
@@ -120,7 +120,7 @@ def _logged_facts(run: "RunDirectory") -> dict[str, Any]:
     }
 
 
-def _outcome_facts(outcome: "RunOutcome") -> dict[str, Any]:
+def _outcome_facts(outcome: RunOutcome) -> dict[str, Any]:
     return {"state": outcome.state, "fingerprint": outcome.fingerprint}
 
 
@@ -131,7 +131,7 @@ def _cells(row: _Row, *, names_scorer: bool) -> tuple[object, ...]:
     return row.path, row.algorithm, row.nodes, row.iterations, fid, row.state, written, row.verdict
 
 
-def _by_age(folder: Path | None = None) -> list["RunDirectory"]:
+def _by_age(folder: Path | None = None) -> list[RunDirectory]:
     from p2pgan.comparison.directory import default_path, search
     from p2pgan.record.rundir import RunDirectory
 
@@ -139,7 +139,7 @@ def _by_age(folder: Path | None = None) -> list["RunDirectory"]:
     return sorted((run for run in entries if isinstance(run, RunDirectory)), key=_written_s)
 
 
-def _written_s(run: "RunDirectory") -> float:
+def _written_s(run: RunDirectory) -> float:
     """Returns when the run last wrote to a log. Reports and pictures made later do not count."""
     latest_s = 0.0
     for file in (run.run_toml, run.events, *run.path.glob("nodes/*/events.jsonl")):

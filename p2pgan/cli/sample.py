@@ -168,7 +168,7 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
         check_folder(out, force=force)
 
 
-def _wanted(sampler: "Sampler", count: int, label: int | None) -> "Shares":
+def _wanted(sampler: Sampler, count: int, label: int | None) -> Shares:
     """Divides the images of a labeled set evenly among the classes that have been learned."""
     from p2pgan.gan.sampler import even_shares
     from p2pgan.results.evaluation import known_classes
@@ -180,7 +180,7 @@ def _wanted(sampler: "Sampler", count: int, label: int | None) -> "Shares":
 
 
 def _write_folder(
-    sampler: "Sampler",
+    sampler: Sampler,
     count: int,
     label: int | None,
     out: Path,

@@ -139,7 +139,7 @@ def score(
     print_document(document if json else _with_site_names(document, opened), whose, as_json=json)
 
 
-def _with_site_names(document: dict[str, Any], run: "Run") -> dict[str, Any]:
+def _with_site_names(document: dict[str, Any], run: Run) -> dict[str, Any]:
     """Returns the scores with each site's name beside its node id, such as `0 (north)`."""
     from p2pgan.views.site_names import site_names
 

@@ -123,12 +123,12 @@ def simulate(
 class _Output(NamedTuple):
     """Where a simulation reports while it runs, and what it leaves at its end."""
 
-    tracking: "Tracking"
+    tracking: Tracking
     as_json: bool
     with_pictures: bool
 
 
-def _resume(run: "Resumed", place: "Place | None", output: _Output) -> None:
+def _resume(run: Resumed, place: Place | None, output: _Output) -> None:
     from p2pgan.api.time_limit import no_common_clock
 
     if run.minutes and place is not None:
@@ -150,10 +150,10 @@ def _resume(run: "Resumed", place: "Place | None", output: _Output) -> None:
 
 
 def _play(
-    planned: "Callable[[], Start]",
+    planned: Callable[[], Start],
     config: RunConfig,
-    out: "Path | RunDirectory | None",
-    place: "Place | None",
+    out: Path | RunDirectory | None,
+    place: Place | None,
     output: _Output,
 ) -> None:
     """Plans and runs a simulation. A process of `torchrun` must have its device before it plans."""
@@ -206,7 +206,7 @@ def _check_alone(sources: Sources, recipe: str | None, train: str | None) -> Non
         )
 
 
-def _check_one_process(place: "Place | None") -> None:
+def _check_one_process(place: Place | None) -> None:
     """Raises `ConfigError` if a virtual-time simulation was launched as several `torchrun` ranks.
 
     It cannot be distributed, so each process would repeat the whole run.
@@ -219,7 +219,7 @@ def _check_one_process(place: "Place | None") -> None:
         )
 
 
-def place_from(environment: Mapping[str, str]) -> "Place | None":
+def place_from(environment: Mapping[str, str]) -> Place | None:
     """Returns this process's rank among those that `torchrun` started, or `None` if it is alone.
 
     Raises:

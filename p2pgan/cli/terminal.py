@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from p2pgan.record.schema import Record
     from p2pgan.views.terminal.sentences import Weight
 
-STYLES: Final[dict["Weight", str]] = {
+STYLES: Final[dict[Weight, str]] = {
     "warning": "bold yellow",
     "news": "bold",
     "progress": "",
@@ -53,10 +53,12 @@ def print_columns(rows: Iterable[Sequence[object]]) -> None:
     """Prints aligned columns, with a dash for `None`. No cell is cut or wrapped."""
     cells = [["-" if cell is None else printable(str(cell)) for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    typer.echo("\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in cells))
+    typer.echo(
+        "\n".join("  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in cells)
+    )
 
 
-def print_whole(console: "Console", table: "Table") -> None:
+def print_whole(console: Console, table: Table) -> None:
     """Prints a table, and widens the console so that no cell is cut short."""
     whole = console.measure(table, options=console.options.update_width(sys.maxsize)).maximum
     console.width = max(console.width, whole)
@@ -72,7 +74,7 @@ def print_text(text: str) -> None:
     )
 
 
-def print_lines(lines: Iterable[tuple[str, "Weight"]]) -> None:
+def print_lines(lines: Iterable[tuple[str, Weight]]) -> None:
     """Prints (line, importance) pairs, styling each line by its importance, such as `warning`.
 
     Nothing is styled if stdout is not a terminal, and no color is used with `NO_COLOR`.
@@ -95,7 +97,7 @@ def print_lines(lines: Iterable[tuple[str, "Weight"]]) -> None:
 
 
 @cache
-def _console() -> "Console | None":
+def _console() -> Console | None:
     """Returns a console if stdout is a terminal. Otherwise `rich` is not imported."""
     if not sys.stdout.isatty():
         return None
@@ -116,7 +118,7 @@ class RecordPrinter:
     def __init__(self, *, plain: bool, as_json: bool, is_gan: bool = True) -> None:
         self._plain, self._as_json, self._is_gan = plain, as_json, is_gan
 
-    def show(self, records: Iterable["Record"], clock: "RecordClock") -> None:
+    def show(self, records: Iterable[Record], clock: RecordClock) -> None:
         """Prints records, using `clock` to format their times."""
         from p2pgan.record.schema import encode
         from p2pgan.views.terminal.sentences import line_in_words, weigh

@@ -95,7 +95,7 @@ def up(
 
 def _config_and_directory(
     sources: Sources, out: Path | None, resume: Path | None
-) -> "tuple[RunConfig | LoadedPlan, RunDirectory | None]":
+) -> tuple[RunConfig | LoadedPlan, RunDirectory | None]:
     """Returns the configuration for `p2pgan up`, and the run directory if `resume` names one.
 
     Raises:
@@ -125,8 +125,8 @@ def _config_and_directory(
 
 @contextmanager
 def _progress(
-    tracking: "Tracking",
-) -> Iterator[tuple[Callable[["Progress"], None], Callable[[str], None]]]:
+    tracking: Tracking,
+) -> Iterator[tuple[Callable[[Progress], None], Callable[[str], None]]]:
     """Shows a progress bar, and yields callbacks to update it and to print a line above it.
 
     Neither waits for the terminal, so a held one does not keep failed nodes from restarting.
@@ -139,14 +139,14 @@ def _progress(
     console, is_waiting = Console(stderr=True, emoji=False), threading.Event()
     skipped: Progress | None = None
 
-    def show(news: "Progress | str") -> None:
+    def show(news: Progress | str) -> None:
         if isinstance(news, str):
             console.print(news, markup=False, highlight=False, soft_wrap=True)
         else:
             is_waiting.clear()
             bar.show(news)
 
-    def on_progress(progress: "Progress") -> None:
+    def on_progress(progress: Progress) -> None:
         nonlocal skipped
         if progress.directory:
             tracking.follow(progress.directory.path)

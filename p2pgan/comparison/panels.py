@@ -211,7 +211,7 @@ def published(drawn: FigureInputs, plot: Plot) -> Path:
     return path
 
 
-def _draw(panel: Panel, axes: "Axes", heading: str) -> None:
+def _draw(panel: Panel, axes: Axes, heading: str) -> None:
     diverged = ", ".join(dict.fromkeys(group.name for group in panel.groups if group.diverged))
     has_remark = any(isinstance(line, Remark) for line in panel.chart.series)
     panel.chart.plot_bare(axes, "" if diverged or has_remark else NOTHING)
@@ -231,7 +231,7 @@ def _draw(panel: Panel, axes: "Axes", heading: str) -> None:
         axes.set_xlim(-0.5, max(1, len(panel.names)) - 0.5)
 
 
-def _keys(drawn: FigureInputs, plot: Plot) -> dict[str, "Line2D"]:
+def _keys(drawn: FigureInputs, plot: Plot) -> dict[str, Line2D]:
     """Returns the legend's entries by label: the methods, the line styles, and other signs."""
     shown = {line.name for line in plot.series}
     keys = {
@@ -243,7 +243,7 @@ def _keys(drawn: FigureInputs, plot: Plot) -> dict[str, "Line2D"]:
     return keys | {label: key for line in plot.series for label, key in line.keys().items()}
 
 
-def _add_key(figure: "Figure", keys: Mapping[str, "Line2D"]) -> None:
+def _add_key(figure: Figure, keys: Mapping[str, Line2D]) -> None:
     width = figure.get_figwidth()
     names = [in_lines(name, int((width - STROKE_INCHES) * LETTERS_PER_INCH)) for name in keys]
     widest = STROKE_INCHES + max(map(len, keys), default=0) / LETTERS_PER_INCH

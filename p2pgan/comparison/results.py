@@ -92,7 +92,7 @@ def read_results(directory: ComparisonDirectory) -> Results:
 
 
 def _tables(
-    comparison: GridResults, readable: "_Readable", directory: ComparisonDirectory
+    comparison: GridResults, readable: _Readable, directory: ComparisonDirectory
 ) -> tuple[str, dict[str, str]]:
     """Returns the overview for a terminal, and the content of each table's file by its suffix."""
     shown = readable.shown

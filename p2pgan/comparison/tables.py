@@ -520,4 +520,6 @@ def aligned_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     head, *body = ([*map(escaped, line)] for line in (header, *rows))
     widths = [max(3, *map(len, column)) for column in zip(head, *body, strict=True)]
     lines = [head, ["-" * width for width in widths], *body]
-    return "\n".join(f"| {' | '.join(map(str.ljust, line, widths))} |" for line in lines)
+    return "\n".join(
+        f"| {' | '.join(map(str.ljust, line, widths, strict=True))} |" for line in lines
+    )

@@ -325,7 +325,7 @@ class Codec:
         matrices: Sequence[tuple[int, int]] = (),
         *,
         has_movement: bool = False,
-    ) -> "Codec":
+    ) -> Codec:
         """Builds the codec for one network.
 
         Args:

@@ -37,7 +37,7 @@ class Constant:
         """The expected value."""
         return self.value
 
-    def draw(self, rng: "np.random.Generator") -> float:
+    def draw(self, rng: np.random.Generator) -> float:
         """Returns the value without consuming random numbers."""
         del rng
         return self.value
@@ -55,7 +55,7 @@ class Uniform:
         """The expected value."""
         return (self.low + self.high) / 2
 
-    def draw(self, rng: "np.random.Generator") -> float:
+    def draw(self, rng: np.random.Generator) -> float:
         return float(rng.uniform(self.low, self.high))
 
 
@@ -67,7 +67,7 @@ class LogNormal:
     sigma: float
 
     @classmethod
-    def of_mean(cls, mean: float, sigma: float) -> "LogNormal":
+    def of_mean(cls, mean: float, sigma: float) -> LogNormal:
         """Returns the distribution with this mean, which is `exp(σ²/2)` times its median."""
         return cls(mean / math.exp(sigma**2 / 2), sigma)
 
@@ -76,7 +76,7 @@ class LogNormal:
         """The expected value."""
         return self.median * math.exp(self.sigma**2 / 2)
 
-    def draw(self, rng: "np.random.Generator") -> float:
+    def draw(self, rng: np.random.Generator) -> float:
         return self.median * math.exp(self.sigma * float(rng.standard_normal()))
 
 

@@ -159,11 +159,11 @@ class ModelKind:
     def has_convolutions(self) -> bool:
         return self.is_site_model or self.family == "convolutional"
 
-    def with_slots(self, slots: int) -> "ModelKind":
+    def with_slots(self, slots: int) -> ModelKind:
         """Returns the same model with room for so many sites."""
         return replace(self, slots=slots)
 
-    def in_family(self, family: Family) -> "ModelKind":
+    def in_family(self, family: Family) -> ModelKind:
         """Returns another family's model for the same images."""
         return ModelKind(family, self.side, self.is_gray)
 

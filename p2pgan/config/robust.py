@@ -66,7 +66,7 @@ def rule_text(text: str, key: str) -> RuleText:
     values = [part.strip() for part in rest.split(",")] if rest else []
     for form in FORMS[name]:
         letters = form.split(",") if form else []
-        if len(letters) == len(values) and all(map(_fits, letters, values)):
+        if len(letters) == len(values) and all(map(_fits, letters, values, strict=True)):
             return RuleText(name, tuple(float(value) for value in values))
     forms = " or ".join(f"`{name}:{form}`" if form else f"`{name}`" for form in FORMS[name])
     whole = ", with whole numbers" if "F" in FORMS[name][0] else ""

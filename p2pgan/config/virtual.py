@@ -59,7 +59,7 @@ def _change(text: str) -> Change:
         time, verb, *names = shlex.split(text)
         at_s = float(time)
         factor = float(names.pop(0)) if verb == "speed" else 1.0
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         raise _wrong(text, "") from None
     counts = {"cut": len({*names}) == 2, "heal": True}
     if not (verb in _FORMS and counts.get(verb, bool(names))):

@@ -70,7 +70,7 @@ class Background:
             self._runner = multiprocessing.get_context("fork").Process(
                 target=side.run_forked, args=(self._owner,), name="p2pgan-node", daemon=True
             )
-            with warnings.catch_warnings():  # Python 3.12 and later warn of forks beside threads
+            with warnings.catch_warnings():  # Python warns of forks beside threads
                 warnings.simplefilter("ignore", DeprecationWarning)
                 self._runner.start()
             theirs.close()
@@ -110,7 +110,7 @@ class Background:
                 else:
                     self.address, self.control = news
                     self.started.set()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self.error = _failure(self._launch, "the node's process died unexpectedly")
         self._runner.join()
         self._pipe.close()

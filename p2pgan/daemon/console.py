@@ -6,19 +6,18 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import copy_context
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from p2pgan.text.wording import count_text
 
 WAITING_MAX: Final = 1000
 """Lines that are kept while the output is blocked. The oldest give way to further ones."""
 
-_Shown = TypeVar("_Shown")
-"""What is printed besides lines, such as the state of a progress bar."""
-
 
 @contextmanager
-def unblocked(say: Callable[[_Shown | str], None]) -> Iterator[Callable[[_Shown | str], None]]:
+def unblocked[Shown](
+    say: Callable[[Shown | str], None],
+) -> Iterator[Callable[[Shown | str], None]]:
     """Yields a function that hands lines to `say` in order, and never waits for it.
 
     Leaving the context waits until the last lines are printed. Ctrl-C ends that wait.
@@ -55,15 +54,15 @@ class _Notes(logging.Handler):
         self._tell(record.getMessage())
 
 
-class _Console(Generic[_Shown]):
+class _Console[Shown]:
     """The lines that wait to be printed."""
 
-    def __init__(self, say: Callable[[_Shown | str], None]) -> None:
+    def __init__(self, say: Callable[[Shown | str], None]) -> None:
         self._say, self._changed = say, threading.Condition()
-        self._lines: deque[_Shown | str] = deque(maxlen=WAITING_MAX)
+        self._lines: deque[Shown | str] = deque(maxlen=WAITING_MAX)
         self._left_out, self._is_closed = 0, False
 
-    def add(self, line: _Shown | str) -> None:
+    def add(self, line: Shown | str) -> None:
         with self._changed:
             self._left_out += len(self._lines) == WAITING_MAX
             self._lines.append(line)
@@ -79,7 +78,7 @@ class _Console(Generic[_Shown]):
             with suppress(OSError, ValueError):  # the terminal, pipe or stream was closed
                 self._say(line)
 
-    def _next(self) -> _Shown | str | None:
+    def _next(self) -> Shown | str | None:
         """Waits for the next line. Returns `None` once no more will come."""
         with self._changed:
             self._changed.wait_for(lambda: self._lines or self._is_closed)

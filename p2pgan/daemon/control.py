@@ -211,7 +211,7 @@ def decode_request(body: bytes) -> Request | Refused:
     """Decodes a request, or returns the `Refused` answer to send back if it is malformed."""
     try:
         return _requests.decode(body)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return Refused(error=f"expected a request: {', '.join(f'`{name}`' for name in NAMES)}")
 
 
@@ -224,7 +224,7 @@ def request(address: str, question: Request, timeout_s: float = ANSWER_TIMEOUT_S
     """
     try:
         answer = _answers.decode(ask(address, encode(question), timeout_s))
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         answer = Refused(error="the answer could not be decoded")
     if isinstance(answer, Refused):
         raise RemoteProtocolError(

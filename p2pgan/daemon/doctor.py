@@ -196,7 +196,7 @@ class Place:
         node: str,
         keys: Path | None = None,
         say: Callable[[str], None] = lambda line: None,
-    ) -> "Place":
+    ) -> Place:
         """Reads a node's address and neighbors from the overlay, and its keys from a folder.
 
         Args:

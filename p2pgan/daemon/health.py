@@ -149,7 +149,7 @@ class Waits(msgspec.Struct, frozen=True, kw_only=True):
         percent = 100 * self.shares[self.slowest]
         return f"spends {percent:.0f} % of its time waiting for {names_text([self.slowest])}"
 
-    def renamed(self, names: Mapping[str, str]) -> "Waits":
+    def renamed(self, names: Mapping[str, str]) -> Waits:
         """Returns a copy that calls nodes by their `names`."""
         peers = tuple(names.get(peer, peer) for peer in self.peers)
         shares = {names.get(peer, peer): share for peer, share in self.shares.items()}

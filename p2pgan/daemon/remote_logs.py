@@ -316,7 +316,7 @@ class LogServer:
         while (question := self._asked.get()) is not None:
             try:
                 begin, data = self.part(question.begin)
-            except (OSError, zlib.error):  # the read error may be temporary
+            except OSError, zlib.error:  # the read error may be temporary
                 begin, data = question.begin, b""
             part = LogPart(clock=0, node=self._node, run=self._run, begin=begin, data=data)
             self._answers.put((question.route, part))
@@ -340,7 +340,7 @@ class LogServer:
             packed = zlib.compress(data)
         return begin, packed if data else b""
 
-    def _place_at(self, begin: int) -> "_Place":
+    def _place_at(self, begin: int) -> _Place:
         """Returns a cached position that covers `begin`, or a new one at the start of the log."""
         there = (place for place in self._places if place.begin <= begin <= place.end)
         place = next(there, None) or _Place(Lines(self._log))

@@ -187,7 +187,7 @@ class Proxy:
     path: str
 
     @classmethod
-    def from_url(cls, url: str) -> "Proxy":
+    def from_url(cls, url: str) -> Proxy:
         """Parses an HTTP(S) URL without a query. Raises `ConfigError` for anything else."""
         with suppress(ValueError):
             parts = urlsplit(url)

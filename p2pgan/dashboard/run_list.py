@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import count
 from operator import attrgetter
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -124,7 +124,6 @@ def thumbnail_of(log: Log) -> Path | None:
 # --------------------------------------------------------------------------------------------------
 # The rows of the list.
 
-T = TypeVar("T")
 
 READING_S: Final = 0.3
 """Time that one request may spend reading logs."""
@@ -341,7 +340,7 @@ class Overview:
         return {"groups": groups, "is_whole": is_whole}
 
 
-def _as(kind: type[T], tables: Mapping[str, Any], file: Path) -> T:
+def _as[T](kind: type[T], tables: Mapping[str, Any], file: Path) -> T:
     try:
         return msgspec.convert(tables, kind)
     except msgspec.ValidationError as error:

@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 from inspect import isawaitable
 from pathlib import Path
-from typing import Any, Final, TypeVar, get_args
+from typing import Any, Final, get_args
 
 import uvicorn
 from starlette.applications import Starlette
@@ -45,7 +45,6 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import encode
 from p2pgan.views.vectors.exchanges import What
 
-T = TypeVar("T")
 Card = Callable[[WatchedRun, Request], object]
 """Gives a response, or the data for one in JSON, at once or when it is awaited."""
 
@@ -111,7 +110,7 @@ class Dashboard:
             raise HTTPException(404, "no such comparison; `/api/overview` lists them")
         return Json(comparison)
 
-    async def _searched(self, then: Callable[[], T]) -> T:
+    async def _searched[T](self, then: Callable[[], T]) -> T:
         """Rescans the folders for runs, then calls `then` and returns its result.
 
         Both run in a worker thread, because network file systems can be slow.

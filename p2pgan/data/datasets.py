@@ -135,7 +135,7 @@ class Dataset:
     splits: tuple[Split, ...] = ()
     """Which images each site has held out; empty unless they are a user's images."""
 
-    def _without_void(self) -> "Dataset":
+    def _without_void(self) -> Dataset:
         """Returns the data set with background in the place of its masks' void pixels."""
         if self.masks is None or self.test_masks is None:
             return self
@@ -163,7 +163,7 @@ class Dataset:
         channels, height, width = self.images.shape[1:]
         return channels, height, width
 
-    def reduced(self, count: int, rng: np.random.Generator) -> "Dataset":
+    def reduced(self, count: int, rng: np.random.Generator) -> Dataset:
         """Returns a copy with `count` training images, sampled without replacement.
 
         Raises:
@@ -178,7 +178,7 @@ class Dataset:
             )
         return self.subset(np.sort(rng.permutation(len(self.images))[:count]))
 
-    def subset(self, training: np.ndarray, tests: np.ndarray | slice = slice(None)) -> "Dataset":
+    def subset(self, training: np.ndarray, tests: np.ndarray | slice = slice(None)) -> Dataset:
         """Returns a copy with only these training and test images, and all that goes with them."""
         arrays: dict[str, Any] = {}
         for name in PER_IMAGE:

@@ -210,7 +210,7 @@ def _by_content(
     found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
 ) -> np.ndarray:
     """Chooses test images by content hash, and saves the choice in the file `ledger`, if given."""
-    origins = list(map(ImageOrigin, found.keys, found.digests, groups))
+    origins = list(map(ImageOrigin, found.keys, found.digests, groups, strict=True))
     known = {} if ledger is None else _known(ledger, wanted, say)
     is_test = _spared(found, groups, chosen_for_tests(origins, wanted.test_share, known))
     if ledger is not None:

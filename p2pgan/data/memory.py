@@ -55,7 +55,7 @@ class Stream:
         examples = self.source.dataset if isinstance(self.source, DataLoader) else self.source
         return len(examples) if isinstance(examples, Sized) else _SIZE_UNKNOWN
 
-    def shared_by(self, nodes: int) -> list["Stream"]:
+    def shared_by(self, nodes: int) -> list[Stream]:
         """Divides the examples evenly into one stream per node.
 
         Raises `DataError` if several nodes would share a loader or an iterable data set.

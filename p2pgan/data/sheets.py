@@ -66,7 +66,7 @@ def rearranged(png: bytes, count: int, columns: int, images: int, across: int) -
         if sheet.width * sheet.height > PIXELS_MAX:
             return None
         sheet.load()
-    except (OSError, ValueError, SyntaxError, Image.DecompressionBombError):
+    except OSError, ValueError, SyntaxError, Image.DecompressionBombError:
         return None
     width, height = sheet.width // columns, sheet.height // math.ceil(count / columns)
     if not width or not height:

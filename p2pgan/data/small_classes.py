@@ -33,7 +33,7 @@ class Census:
     """Whether these are all sites of the run. Otherwise others may complete a pool."""
     noun: str
     """What is counted: `patient`, or `training image` if there are no ids."""
-    labels: "Census | None" = None
+    labels: Census | None = None
     """The same for the labels in the masks, if the run has masks."""
     kept: Mapping[str, Indices] = field(default_factory=dict)
     """The images that each site trains on."""
@@ -80,7 +80,7 @@ class Census:
                 outcome = "needs other sites for it"
             rows.append([name, *(self._cell(site, name) for site in sites), outcome])
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+        lines = ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows]
         if len(sites) < len(small) or len(names) < len(self.classes):
             lines.append("`p2pgan data check --json` lists the other sites and classes")
         return lines

@@ -135,7 +135,7 @@ def about_of(path: Path) -> CheckpointHeader | None:
     try:
         with safetensors.safe_open(path, framework="np") as file:
             return _decoded((file.metadata() or {}).get(METADATA_KEY, ""), path)
-    except (CheckpointError, SafetensorError, OSError, ValueError, RecursionError):
+    except CheckpointError, SafetensorError, OSError, ValueError, RecursionError:
         return None
 
 

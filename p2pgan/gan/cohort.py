@@ -55,7 +55,7 @@ class Inputs:
     """B: images per step."""
     samplers: Sequence[ResumableSampler] = ()
     """Each node's sampler, to save and restore its position."""
-    asking: "Asking | None" = None
+    asking: Asking | None = None
     """How the nodes judge each other's images; `None`: each trains alone."""
     stores: Stores | None = None
     """The stores of generated images that replace some real ones; `None` if there are none."""
@@ -86,7 +86,7 @@ class RowViews(NamedTuple):
     """The targets of the proximal pull, `(N, P)` each; empty if unused."""
 
     @classmethod
-    def of(cls, model: Model, config: TrainConfig, rows: dict[Net, Tensor]) -> "RowViews":
+    def of(cls, model: Model, config: TrainConfig, rows: dict[Net, Tensor]) -> RowViews:
         """Splits each network's state matrix into named views; see `Cohort.__init__`."""
         sizes = {net: model.networks[net].size for net in NETS}
         vectors = {net: rows[net][:, : sizes[net]] for net in NETS}

@@ -84,11 +84,11 @@ class Conv(Layer):
         return (weights.square().sum(1) + features.sum(2).square().sum(1)).view(x.shape[:2])
 
     @property
-    def _products(self) -> "Products":
+    def _products(self) -> Products:
         return Products(self.stride, self.padding)
 
     @property
-    def _turned(self) -> "Deconv | None":
+    def _turned(self) -> Deconv | None:
         """A faster transposed convolution with the same result, or `None` if there is none.
 
         It applies to stride-1 layers with few output channels, and takes the weights from `_turn`.
@@ -151,7 +151,7 @@ class Deconv(Layer):
         return self.apply(tensors, x, training=True), _pullback(pull, pull_weight)
 
     @property
-    def _products(self) -> "Products":
+    def _products(self) -> Products:
         return Products(self.stride, self.padding)
 
 

@@ -300,7 +300,7 @@ class TorchLayer(NamedTuple):
 
     kind: str
     arguments: tuple[float | tuple[int, ...], ...] = ()
-    branch: "tuple[TorchLayer, ...]" = ()
+    branch: tuple[TorchLayer, ...] = ()
     """The layers of a residual branch. If there are any, this layer is a `Skip` around them."""
 
     def __str__(self) -> str:

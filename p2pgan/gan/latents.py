@@ -107,7 +107,7 @@ class LatentSource:
         z = to_device(z_KNBZ, self._device).to(self._dtype)
         labels = to_device(labels_KNB, self._device)
         ask_for(labels, z, self.classes)
-        yield from map(Latents, z.unbind(), labels.unbind())
+        yield from map(Latents, z.unbind(), labels.unbind(), strict=True)
 
 
 def ask_for(labels: Tensor, z: Tensor, classes: int) -> None:

@@ -34,7 +34,7 @@ def signature(kind: str, **values: object) -> str:
     return f"{kind}({listed})"
 
 
-def signature_of(layers: "Sequence[Layer]") -> str:
+def signature_of(layers: Sequence[Layer]) -> str:
     """Returns the signature of layers that follow each other."""
     return f"({', '.join(layer.signature for layer in layers)}{',' * (len(layers) == 1)})"
 

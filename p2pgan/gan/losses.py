@@ -236,7 +236,7 @@ class Objective:
         # Clone, because autograd rejects the inference-mode tensors that training uses.
         with torch.inference_mode(False), torch.enable_grad():
             leaf = outputs_NBO.clone().requires_grad_()
-            losses_N = torch.stack([*map(self.value, leaf, targets_NB.clone())])
+            losses_N = torch.stack([*map(self.value, leaf, targets_NB.clone(), strict=True)])
             with blamed("a `loss` that autograd can differentiate", self.place):
                 (slopes,) = torch.autograd.grad(losses_N.sum(), leaf)
         return losses_N.detach(), slopes.contiguous()

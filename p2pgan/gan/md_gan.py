@@ -70,7 +70,7 @@ def criticise(
     ]
     seen, feedback = critics.feedback(judged.images, judged.labels_NB, LOGIT if logits else None)
     sent_logits = seen.logits[..., 0] if logits else [None] * len(feedback)
-    return Criticism(steps, seen, list(map(Opinion, feedback, sent_logits)))
+    return Criticism(steps, seen, list(map(Opinion, feedback, sent_logits, strict=True)))
 
 
 @dataclass(frozen=True)

@@ -144,9 +144,9 @@ NO_DISCRIMINATOR: Final = Network((Linear(1, 1),))
 class Completion(NamedTuple):
     """Completes a user's model whose shapes depend on its data, and registers the result."""
 
-    from_data: "Callable[[Any], Model]"
+    from_data: Callable[[Any], Model]
     """It takes a learner's real inputs, or a function that runs a task; `None` without data."""
-    from_outline: "Callable[[tuple[str, ...]], Model]"
+    from_outline: Callable[[tuple[str, ...]], Model]
     """It takes the outline in a checkpoint."""
 
 
@@ -213,7 +213,7 @@ class Model:
         """Returns a hash of both architectures. Nodes can exchange weights if theirs match."""
         return f"{self.generator.digest()}-{self.discriminator.digest()}"
 
-    def with_classes(self, classes: int) -> "Model":
+    def with_classes(self, classes: int) -> Model:
         """Returns this model adapted to `classes` classes, with a discriminator output for each.
 
         Raises:

@@ -193,7 +193,7 @@ class PrivacyTerms:
     batch: int
     """The expected batch size. Sums are divided by it, because the actual size is private."""
 
-    def part(self, rows: slice) -> "PrivacyTerms":
+    def part(self, rows: slice) -> PrivacyTerms:
         """Returns these DP-SGD settings restricted to the nodes in the slice `rows`."""
         return replace(self, present_NB=self.present_NB[rows], streams=self.streams[rows])
 

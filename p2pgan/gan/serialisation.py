@@ -64,7 +64,7 @@ def restored(value: Any, saved: Any) -> Any:
         value.clear()
         value.update(items)
     elif isinstance(value, list) and len(value) == len(saved):
-        value[:] = map(restored, value, saved)
+        value[:] = map(restored, value, saved, strict=False)
     else:
         return saved
     return value

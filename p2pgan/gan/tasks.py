@@ -28,17 +28,17 @@ class Losses:
     g: np.ndarray
 
     @classmethod
-    def missing(cls, nodes: int) -> "Losses":
+    def missing(cls, nodes: int) -> Losses:
         """Returns NaN losses, for nodes that did not train."""
         return cls(*np.full((2, nodes), np.nan, np.float32))
 
     @classmethod
-    def mean_of(cls, steps: Sequence[tuple[Tensor, Tensor]]) -> "Losses":
+    def mean_of(cls, steps: Sequence[tuple[Tensor, Tensor]]) -> Losses:
         """Averages one node's (discriminator, generator) losses over its steps."""
         return cls(*torch.stack([*map(torch.stack, steps)]).float().mean(0)[:, None].cpu().numpy())
 
     @classmethod
-    def joined(cls, parts: Sequence["Losses"]) -> "Losses":
+    def joined(cls, parts: Sequence[Losses]) -> Losses:
         """Concatenates the losses of consecutive groups of nodes."""
         return cls(*(np.concatenate([getattr(part, net) for part in parts]) for net in "dg"))
 

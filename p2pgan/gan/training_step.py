@@ -230,10 +230,10 @@ class Batch:
 
     images: Tensor
     labels_NB: Tensor
-    terms: "PrivacyTerms | None" = None
+    terms: PrivacyTerms | None = None
     """The DP-SGD terms, for private images."""
 
-    def part(self, rows: slice) -> "Batch":
+    def part(self, rows: slice) -> Batch:
         """Returns the batch for a slice of the nodes."""
         terms = self.terms and self.terms.part(rows)
         return Batch(self.images[rows], self.labels_NB[rows], terms)
@@ -360,7 +360,7 @@ class Critics:
         return DiscriminatorStep(*judged, penalty_N)
 
     def _learn_privately(
-        self, real: Batch, terms: "PrivacyTerms", fake: Tensor, labels_NB: Tensor
+        self, real: Batch, terms: PrivacyTerms, fake: Tensor, labels_NB: Tensor
     ) -> DiscriminatorStep:
         """Takes the step of `learn` with DP-SGD: per-image gradients are clipped and noised."""
         loss, conditional = self.game.loss, self.game.conditional

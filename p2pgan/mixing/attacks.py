@@ -29,7 +29,7 @@ class Crowd(NamedTuple):
     """Standard deviation of each value."""
 
     @classmethod
-    def of(cls, known_KP: Tensor) -> "Crowd":
+    def of(cls, known_KP: Tensor) -> Crowd:
         deviation_P, mean_P = torch.std_mean(known_KP, 0, correction=0)
         return cls(mean_P, deviation_P)
 

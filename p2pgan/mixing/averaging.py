@@ -48,11 +48,11 @@ class Rows(NamedTuple):
     Equal rows are stored only once: row `i` of `W` is row `row_of_N[i]` of the sparse `w_MN`.
     """
 
-    w_MN: "csr_array"
+    w_MN: csr_array
     row_of_N: np.ndarray
 
 
-def sparse_matrix(content: Any, shape: tuple[int, int] | None = None) -> "csr_array":
+def sparse_matrix(content: Any, shape: tuple[int, int] | None = None) -> csr_array:
     """Returns `scipy.sparse.csr_array(content, shape)`.
 
     SciPy is imported only when this is called, because a real gossip node does not need it.
@@ -131,7 +131,7 @@ def swapping_rows(sources_N: Sequence[int], kept: float) -> Rows:
     return Rows(w_NN, np.arange(len(weights)))
 
 
-def unique_rows(w_NN: "csr_array") -> Rows:
+def unique_rows(w_NN: csr_array) -> Rows:
     """Returns the matrix with equal rows stored once, in order of first occurrence."""
     w_NN = sparse_matrix(w_NN).copy()
     w_NN.sum_duplicates()
@@ -199,7 +199,7 @@ def _average_pairs(pairs: list[list[int]], vectors_NP: Tensor) -> None:
 
 
 @torch.no_grad()
-def weighted_sums(w_MN: "csr_array", vectors_NP: Tensor) -> Tensor:
+def weighted_sums(w_MN: csr_array, vectors_NP: Tensor) -> Tensor:
     """Returns `W X`, `(M, P)`. Each row sums only the vectors that have a weight in it.
 
     A row's result does not depend on the other rows. A diverged node therefore affects only its
@@ -243,7 +243,7 @@ def _one_row(
     return bag, tuple(shares_N[1:].tolist())
 
 
-def _bags(w_MN: "csr_array", vectors_NP: Tensor) -> _Bags:
+def _bags(w_MN: csr_array, vectors_NP: Tensor) -> _Bags:
     sources, starts = (i.astype(np.int64) for i in (w_MN.indices, w_MN.indptr))
     weights = torch.from_numpy(w_MN.data).to(vectors_NP.dtype)
     return _Bags._make(to_device(one, vectors_NP.device) for one in (sources, starts, weights))

@@ -9,7 +9,7 @@ Shape letters: N nodes, K workers selected for a round, P values of a network.
 
 import math
 from collections.abc import Sequence
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 import numpy as np
 import numpy.typing as npt
@@ -18,8 +18,6 @@ from torch import Tensor
 
 from p2pgan.mixing.averaging import Rows, sparse_matrix, weighted_sums
 from p2pgan.mixing.robust import Aggregator, aggregate
-
-T = TypeVar("T")
 
 
 def count(fraction: float, workers: int) -> int:
@@ -40,7 +38,7 @@ def asked(made_of: int, over_selection: float, workers: int) -> int:
     return min(workers, math.ceil(wanted))
 
 
-def select(workers: Sequence[T], number: int, rng: np.random.Generator) -> list[T]:
+def select[T](workers: Sequence[T], number: int, rng: np.random.Generator) -> list[T]:
     """Returns a uniform sample of workers in their original order.
 
     It advances `rng` even if all workers are selected.

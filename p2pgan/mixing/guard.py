@@ -73,7 +73,7 @@ class Gap(NamedTuple):
     are_unrelated: bool
     """Whether any two networks have nothing in common."""
 
-    def mirrored(self) -> "Gap":
+    def mirrored(self) -> Gap:
         """Returns what the partner measures."""
         return Gap(self.distance, self.their_norm, self.norm, self.are_unrelated)
 

@@ -23,14 +23,12 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 
 from p2pgan.mixing.averaging import mixing_rows, sparse_matrix
 from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, push_targets
-
-T = TypeVar("T")
 
 JUDGING_ROUNDS = 5
 """The number of judges per pair, if its origin has that many neighbors. Each round of judging costs
@@ -91,7 +89,7 @@ class Schedule:
         return Stage.COUNTING if round_ <= JUDGING_ROUNDS + self.spread else Stage.SPREADING
 
 
-def judges_of(neighbors: Sequence[T], rng: np.random.Generator) -> list[T]:
+def judges_of[T](neighbors: Sequence[T], rng: np.random.Generator) -> list[T]:
     """Picks the random neighbors that will score a node's trained networks, one per round.
 
     It picks `JUDGING_ROUNDS` of them, or all if there are fewer. The run's usual choice of
@@ -144,14 +142,14 @@ class Book:
             by_judge[vote.judge] = vote.score
             self.changes += 1
 
-    def merge(self, other: "Book") -> None:
+    def merge(self, other: Book) -> None:
         """Adds all the votes in `other` to this collection."""
         for origin, by_judge in other._scores.items():
             if self._scores.get(origin) != by_judge:
                 for judge, score in by_judge.items():
                     self.add(Vote(origin, judge, score))
 
-    def copy(self) -> "Book":
+    def copy(self) -> Book:
         copied = Book()
         copied._scores = {origin: dict(by_judge) for origin, by_judge in self._scores.items()}
         return copied

@@ -10,7 +10,7 @@ need no coordination.
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -27,12 +27,11 @@ Arrivals = Sequence[Sequence[int]]
 If all nodes receive from all, they share one `range(N)`. A node's own vector counts once in the
 mean, whether or not its own index is listed."""
 
-T = TypeVar("T")
 
 Draw = Callable[[Neighbors, np.random.Generator], Arrivals]
 
 
-def push_targets(
+def push_targets[T](
     neighbors: Sequence[T],
     fanout: int,
     rng: np.random.Generator,
@@ -200,13 +199,12 @@ def everyone(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
 #
 # Shape letters: N nodes.
 
-Neighbor = TypeVar("Neighbor")
 
-Trail = Sequence[Neighbor]
+type Trail[Neighbor] = Sequence[Neighbor]
 """The distinct nodes that a discriminator has visited, the most recent last."""
 
 
-def extended(trail: Trail[Neighbor], node: Neighbor) -> list[Neighbor]:
+def extended[Neighbor](trail: Trail[Neighbor], node: Neighbor) -> list[Neighbor]:
     """Returns `trail`, the nodes that a discriminator has visited, with `node` as the latest.
 
     An earlier visit to `node` is removed, so that each node appears once.
@@ -214,7 +212,7 @@ def extended(trail: Trail[Neighbor], node: Neighbor) -> list[Neighbor]:
     return [*(former for former in trail if former != node), node]
 
 
-def stops(
+def stops[Neighbor](
     trail: Trail[Neighbor], around: Sequence[Neighbor], rng: np.random.Generator
 ) -> list[Neighbor]:
     """Sorts the neighbors `around` by where a discriminator should travel next.

@@ -199,7 +199,7 @@ class Host:
         seal: Callable[[bytes], bytes],
         attacker: Forger | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
-        differences: "Differences | None" = None,
+        differences: Differences | None = None,
     ) -> None:
         """Sets the initial weights, and the functions used for sending and saving.
 

@@ -71,7 +71,7 @@ class KnownMembers:
     """Whether the node has just joined and needs a member's networks."""
     anchors: tuple[str, ...] = ()
     """Members that the node keeps dialing even if they are gone or are not its neighbors."""
-    views: "Views | None" = None
+    views: Views | None = None
     """An overlay cache that a simulation's nodes share; with `None`, the node creates its own."""
 
 
@@ -162,7 +162,7 @@ def around_of(
     return replace(around, charter=_charter_of(place, known)) if is_open else around
 
 
-def arrivals_of(plan: Plan, place: NodePlace, known: KnownMembers | None) -> "JoinSettings | str":
+def arrivals_of(plan: Plan, place: NodePlace, known: KnownMembers | None) -> JoinSettings | str:
     """Returns a coordinator's settings for admitting workers that join during the run.
 
     If it admits none, the result is a string instead, which gives the reason or is empty.

@@ -78,7 +78,7 @@ class NodeParts:
     """Forges the vectors of a hostile peer."""
     restored: Resumption | None = None
     """The checkpoint that the node resumes from."""
-    differences: "Differences | None" = None
+    differences: Differences | None = None
     """The reference copies for sparse gossip, if the run uses it."""
 
 

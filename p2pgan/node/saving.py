@@ -73,7 +73,7 @@ class Resumption:
     """The reason why the newest checkpoint was skipped; empty if it was used."""
 
     @classmethod
-    def newest(cls, path: Path, model: Model) -> "Resumption | None":
+    def newest(cls, path: Path, model: Model) -> Resumption | None:
         """Reads the latest checkpoint, or the previous one if that fails; `None` if neither exists.
 
         Raises:
@@ -90,7 +90,7 @@ class Resumption:
                 raise _with_way_out(error, path) from None
 
     @classmethod
-    def read(cls, path: Path, model: Model) -> "Resumption":
+    def read(cls, path: Path, model: Model) -> Resumption:
         """Reads one checkpoint.
 
         Raises:
@@ -99,7 +99,7 @@ class Resumption:
         return cls.of(path, load(path, model))
 
     @classmethod
-    def of(cls, path: Path, checkpoint: Checkpoint) -> "Resumption":
+    def of(cls, path: Path, checkpoint: Checkpoint) -> Resumption:
         """Decodes the training and protocol state in a checkpoint that is already in memory.
 
         Raises:
@@ -108,7 +108,7 @@ class Resumption:
         try:
             kept = msgspec.msgpack.decode(checkpoint.state, type=WorkState)
             sealed = msgspec.msgpack.decode(kept.sealed, type=SealedState)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             raise CheckpointError(
                 message="cannot resume from this checkpoint: it has weights but no training state",
                 at=str(path),
@@ -314,7 +314,7 @@ class Ledger:
         write_atomic(self._path, msgspec.json.encode(entries), CheckpointError)
         self._booked = iterations
 
-    def _spending(self, iterations: int) -> "privacy.Spending":
+    def _spending(self, iterations: int) -> privacy.Spending:
         return self._price.spending(self._shard, iterations)
 
 

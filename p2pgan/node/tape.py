@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import Any, Final, Protocol, Self, TypeGuard, TypeVar
+from typing import Any, Final, Protocol, Self, TypeGuard
 
 import msgspec
 
@@ -112,7 +112,7 @@ def is_same(one: Any, other: Any) -> bool:
     if isinstance(one, dict) and isinstance(other, dict):
         return one.keys() == other.keys() and all(is_same(one[key], other[key]) for key in one)
     if _is_list(one) and _is_list(other):
-        return len(one) == len(other) and all(map(is_same, one, other))
+        return len(one) == len(other) and all(map(is_same, one, other, strict=True))
     return bool(one == other)
 
 
@@ -150,13 +150,11 @@ WAITING_MAX_BYTES: Final = 33_554_432
 CLOSE_S: Final = 2.0
 """Time that an ending node waits for the tape to be written."""
 
-T = TypeVar("T")
-
 
 class Ask(Protocol):
     """Runs and records a named callback of a machine, or returns its recorded result."""
 
-    def __call__(self, name: str, find_out: Callable[[], T], /) -> T: ...
+    def __call__[T](self, name: str, find_out: Callable[[], T], /) -> T: ...
 
 
 class TapedMembers(msgspec.Struct, frozen=True, kw_only=True):
@@ -201,7 +199,7 @@ class TapeHeader(TapeStamp, frozen=True, kw_only=True):
     @classmethod
     def of(
         cls, plan: LoadedPlan, overlay: Overlay, place: NodePlace, known: KnownMembers | None
-    ) -> "TapeHeader":
+    ) -> TapeHeader:
         text = nodelink.render(overlay).decode()
         members = None
         if known is not None:
@@ -397,7 +395,7 @@ class Tape:
         self._note(event, now, instructions)
         return instructions
 
-    def _ask(self, name: str, find_out: Callable[[], T]) -> T:
+    def _ask[T](self, name: str, find_out: Callable[[], T]) -> T:
         answer = find_out()
         self._asked.append((name, answer))
         return answer

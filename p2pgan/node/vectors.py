@@ -248,7 +248,7 @@ def _of_written(plan: Plan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> 
     return _gate(plan, pieces_of, None if plan.is_plain else read)
 
 
-def of_feedback(parties: "Parties") -> Inspection:
+def of_feedback(parties: Parties) -> Inspection:
     """Builds the check by which MD-GAN's coordinator refuses unusually large image gradients.
 
     The usual norm is learned from the first gradients that the workers send.
@@ -270,7 +270,7 @@ def of_feedback(parties: "Parties") -> Inspection:
     return lambda arrival, round: inspect(arrival, arrival.round)
 
 
-def of_discriminators(parties: "Parties") -> Inspection:
+def of_discriminators(parties: Parties) -> Inspection:
     """Builds the check by which an MD-GAN worker refuses received data with too large a norm.
 
     It covers discriminators from other workers, and batches of generated images with their labels.

@@ -50,7 +50,7 @@ class Gap(NamedTuple):
     is_exact: bool = True
 
 
-def sparse_gap(w_NN: "csr_array") -> Gap:
+def sparse_gap(w_NN: csr_array) -> Gap:
     """Returns the spectral gap of a connected graph's symmetric, doubly stochastic mixing matrix.
 
     The graph must have at least two nodes. Lanczos iteration needs about `1 / sqrt(gap)` steps. The
@@ -124,7 +124,7 @@ def _ends(alphas: list[float], betas: list[float]) -> list[tuple[float, float]]:
     return ends
 
 
-def _is_thin(w_NN: "csr_array") -> bool:
+def _is_thin(w_NN: csr_array) -> bool:
     """Returns whether the sparse matrix is cheap to factorize.
 
     It is if its graph is nearly a tree, or if it can be reordered into a narrow band.
@@ -139,7 +139,7 @@ def _is_thin(w_NN: "csr_array") -> bool:
     return bool(np.square(widths_N, dtype=np.float64).sum() <= FACTOR_COST_MAX)
 
 
-def _inverse_laplacian(w_NN: "csr_array") -> Callable[[Vector], Vector]:
+def _inverse_laplacian(w_NN: csr_array) -> Callable[[Vector], Vector]:
     """Returns a solver of `(I - W) x = b` for `b` of mean 0, with the first node fixed at 0."""
     from scipy.sparse import eye_array
     from scipy.sparse.linalg import splu
@@ -166,7 +166,7 @@ ROWS_AT_ONCE: Final = 2000
 """Rows of a matrix product computed at a time, since it is much denser than its factors."""
 
 
-def adjacency(overlay: Overlay) -> "csr_array":
+def adjacency(overlay: Overlay) -> csr_array:
     """Returns the sparse adjacency matrix, shape (N, N), in node order."""
     from scipy.sparse import csr_array
 
@@ -176,7 +176,7 @@ def adjacency(overlay: Overlay) -> "csr_array":
     return csr_array((np.ones(len(columns_A)), columns_A, starts), shape=(len(peers),) * 2)
 
 
-def diameter(adjacency_NN: "csr_array") -> tuple[int, bool]:
+def diameter(adjacency_NN: csr_array) -> tuple[int, bool]:
     """Returns the diameter of a connected graph, and whether it is exact or only a lower bound.
 
     A node's eccentricity is at most another node's plus their distance. Searches start only from
@@ -207,7 +207,7 @@ def diameter(adjacency_NN: "csr_array") -> tuple[int, bool]:
     return longest, is_exact or bool(most_N.max() <= longest)
 
 
-def _farthest(adjacency_NN: "csr_array", sources: npt.NDArray[np.intp]) -> int:
+def _farthest(adjacency_NN: csr_array, sources: npt.NDArray[np.intp]) -> int:
     """Returns the largest hop count from any of up to 64 `sources` to any node.
 
     All breadth-first searches run at once, each in one bit of a 64-bit word.
@@ -222,7 +222,7 @@ def _farthest(adjacency_NN: "csr_array", sources: npt.NDArray[np.intp]) -> int:
     return hops
 
 
-def clustering(adjacency_NN: "csr_array") -> float:
+def clustering(adjacency_NN: csr_array) -> float:
     """Returns the average clustering coefficient.
 
     Edges are directed toward the node of higher degree, so a hub's neighbor pairs are never
@@ -245,7 +245,7 @@ def clustering(adjacency_NN: "csr_array") -> float:
     return float(np.mean(triangles_N / np.maximum(1, pairs_N)))
 
 
-def push_times(adjacency_NN: "csr_array", rng: np.random.Generator, trials: int) -> list[float]:
+def push_times(adjacency_NN: csr_array, rng: np.random.Generator, trials: int) -> list[float]:
     """Simulates push gossip `trials` times; returns the rounds each took to reach all nodes.
 
     In push gossip, every informed node tells one random neighbor per round. The graph must be
@@ -388,7 +388,7 @@ def overlay_gap(overlay: Overlay) -> Gap:
     return sparse_gap(sparse_metropolis_hastings(overlay))
 
 
-def sparse_metropolis_hastings(overlay: Overlay) -> "csr_array":
+def sparse_metropolis_hastings(overlay: Overlay) -> csr_array:
     """Returns the Metropolis-Hastings matrix in sparse form; see `metropolis_hastings`."""
     from scipy.sparse import diags_array
 
@@ -494,7 +494,7 @@ def push_rounds(
     return float(np.median(rounds_T))
 
 
-def _connectivity(graph: nx.Graph, adjacency_NN: "csr_array") -> int | None:
+def _connectivity(graph: nx.Graph, adjacency_NN: csr_array) -> int | None:
     """Returns a connected graph's node connectivity, or `None` if that would take too long.
 
     It takes one flow for each non-neighbor of a minimum-degree node, and one for each non-adjacent

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
 from numbers import Real
-from typing import Any, TypeAlias
+from typing import Any
 
 import networkx as nx
 
@@ -255,7 +255,7 @@ def json_text(value: object) -> str:
     """Returns a value as short JSON for an error message, or its type name if that fails."""
     try:
         text = json.dumps(value)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         text = type(value).__name__
     return text if len(text) <= 80 else text[:79] + "…"
 
@@ -340,7 +340,7 @@ class Overlay:
         keys = self.graph.nodes(data="public_key")
         return {node: key for node, key in keys if key is not None}
 
-    def with_addresses(self, addresses: Mapping[str, str]) -> "Overlay":
+    def with_addresses(self, addresses: Mapping[str, str]) -> Overlay:
         """Returns a copy with these addresses; nodes that are not named keep theirs.
 
         Raises:
@@ -352,7 +352,7 @@ class Overlay:
             graph.nodes[node]["address"] = check_address(address, f"node `{node}`")
         return Overlay(self.name, graph)
 
-    def first(self, count: int) -> "Overlay":
+    def first(self, count: int) -> Overlay:
         """Returns the subgraph on the first `count` nodes, with all edges among them.
 
         Raises:
@@ -377,7 +377,7 @@ class Overlay:
         graph.add_edges_from(self.graph.subgraph(kept).edges(data=True))
         return Overlay(self.name, graph)
 
-    def without(self, node: str) -> "Overlay":
+    def without(self, node: str) -> Overlay:
         """Returns the subgraph without `node`, which may be disconnected.
 
         Raises:
@@ -397,7 +397,7 @@ class Overlay:
         hub: str,
         about: Mapping[str, Any] | None = None,
         edges: Mapping[str, Any] | None = None,
-    ) -> "Overlay":
+    ) -> Overlay:
         """Returns a star graph that links every node to a new central node `hub`, and to no other.
 
         `about` holds the attributes of the new node, and `edges` those of its edge to each node.
@@ -461,10 +461,10 @@ def _shortened(component: tuple[str, ...]) -> str:
     return shown + (f", … ({len(component)} nodes)" if len(component) > _SHOWN else "")
 
 
-Topology: TypeAlias = nx.Graph
+type Topology = nx.Graph
 """The graph of an overlay, as networkx has it."""
 
-TrafficGraph: TypeAlias = nx.DiGraph
+type TrafficGraph = nx.DiGraph
 """A graph whose edges lead from senders to receivers."""
 
 

@@ -5,7 +5,7 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import combinations
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import msgspec
 import networkx as nx
@@ -134,7 +134,6 @@ def with_sites(overlay: Overlay, sites: Mapping[str, Mapping[str, Any]]) -> Over
 #
 # A first edition has no such list.
 
-Content = TypeVar("Content")
 
 _HISTORY: Final = "group_history"
 """The attribute of the graph that has the `History`."""
@@ -190,7 +189,7 @@ def slots_of(overlay: Overlay) -> Slots:
     return _attribute(overlay, _SLOTS, Slots, "the list of slots")
 
 
-def _attribute(overlay: Overlay, name: str, kind: type[Content], words: str) -> Content:
+def _attribute[Content](overlay: Overlay, name: str, kind: type[Content], words: str) -> Content:
     try:
         return msgspec.convert(overlay.graph.graph.get(name, {}), kind)
     except msgspec.ValidationError as error:

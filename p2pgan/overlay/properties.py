@@ -96,7 +96,7 @@ class Routed(dict[Ends, float]):
     def __missing__(self, ends: Ends) -> float:
         try:
             path = nx.shortest_path(self._graph, *sorted(ends))
-        except (nx.NetworkXNoPath, nx.NodeNotFound):
+        except nx.NetworkXNoPath, nx.NodeNotFound:
             path = []
         worst = min if self._name == "bandwidth_mbps" else max
         self[ends] = worst((self[edge] for edge in pairwise(path)), default=IDEAL_LINK[self._name])

@@ -110,7 +110,7 @@ class PrivacyCost:
     """Whether the first iteration releases statistics, and later ones cost nothing."""
 
     @classmethod
-    def of(cls, config: RunConfig) -> "PrivacyCost":
+    def of(cls, config: RunConfig) -> PrivacyCost:
         """Builds the ε calculator for `config`, whose `batch_size` must be set."""
         assert config.batch_size is not None
         is_split = system_of(config).steps_per_batch > 1
@@ -118,7 +118,7 @@ class PrivacyCost:
         is_once = model_kind(config.model).traits.is_private
         return cls(config.privacy, config.batch_size, steps, is_split, is_once)
 
-    def spending(self, shard: int, iterations: int) -> "privacy_module.Spending":
+    def spending(self, shard: int, iterations: int) -> privacy_module.Spending:
         """Returns the noise, sampling rate and step count from which ε is computed.
 
         They describe `iterations` iterations at a node with `shard` images. If L discriminator
@@ -216,7 +216,7 @@ class ShardBatches:
         labels = to_device(self._labels.index_select(0, chosen), self._device)
         labels_KNB = torch.unflatten(labels, 0, index_KNB.shape)
         images = images.view(*index_KNB.shape, *images.shape[1:])
-        yield from map(Batch, images.unbind(), labels_KNB.unbind())
+        yield from map(Batch, images.unbind(), labels_KNB.unbind(), strict=True)
 
 
 RealBatches = ShardBatches | PrivateBatches

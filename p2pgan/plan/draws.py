@@ -9,7 +9,7 @@ Shape letters: P values of a network, K generated images, Z values of a latent, 
 import hashlib
 import math
 from collections.abc import Callable, Hashable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 import torch
@@ -31,8 +31,6 @@ _SCORES_KEPT: Final = 256
 
 Generators = Mapping[str, Tensor]
 """Flat weights by node. Several generators pool their samples, in equal shares."""
-
-_Kept = TypeVar("_Kept")
 
 
 class Draws:
@@ -139,9 +137,9 @@ def _digest(values: Tensor, more: bytes = b"") -> bytes:
     return digest.digest()
 
 
-def _kept(
-    known: dict[Hashable, _Kept], key: Hashable, make: Callable[[], _Kept], most: int
-) -> _Kept:
+def _kept[Kept](
+    known: dict[Hashable, Kept], key: Hashable, make: Callable[[], Kept], most: int
+) -> Kept:
     """Returns `known[key]`, which is made if it is missing. The `most` last used entries stay."""
     known[key] = value = known.pop(key) if key in known else make()
     if len(known) > most:

@@ -64,7 +64,7 @@ class Guarantee(msgspec.Struct, frozen=True, kw_only=True):
         figures = f"ε {self.epsilon:.3g} at δ {self.delta:g}"
         return f"differential privacy of every {self.unit}: {figures}"
 
-    def limited(self, *lines: str) -> "Guarantee":
+    def limited(self, *lines: str) -> Guarantee:
         """Returns this guarantee with more things that it does not cover."""
         return replace(self, not_covered=tuple(dict.fromkeys([*self.not_covered, *lines])))
 
@@ -162,7 +162,7 @@ def in_directory(directory: RunDirectory) -> Guarantee | None:
     return weakest(record for path in paths if (record := stored(path.parent)))
 
 
-def read_ledger(path: Path) -> "list[Spending]":
+def read_ledger(path: Path) -> list[Spending]:
     """Returns the privacy spending recorded in the file `path`; empty if the file is missing.
 
     Raises:

@@ -8,7 +8,7 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -41,8 +41,6 @@ rates one above an unseen image of the same class."""
 
 _UNITS: Final = ("image", "file", "patient")
 """The values of `Dataset.unit`, from the weakest on."""
-
-Site = TypeVar("Site")
 
 
 @dataclass(frozen=True, eq=False)
@@ -289,7 +287,7 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
     return replace(images, sites=dealt(sites, nodes))
 
 
-def dealt(sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]:
+def dealt[Site](sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]:
     """Maps each node id to one value of `sites`: by name if all names match, else in order."""
     by_name = {composed(name): site for name, site in sites.items()}
     if by_name.keys() != {*map(composed, nodes)}:

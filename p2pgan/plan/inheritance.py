@@ -186,7 +186,7 @@ class StartFile:
     networks: Checkpoint
 
     @classmethod
-    def read(cls, path: Path) -> "StartFile":
+    def read(cls, path: Path) -> StartFile:
         """Reads a checkpoint of any model.
 
         Raises:
@@ -206,7 +206,7 @@ class StartFile:
     def fingerprint(self) -> str:
         return fingerprint_of(self.networks.generator)
 
-    def after(self, earlier: int) -> "StartFile":
+    def after(self, earlier: int) -> StartFile:
         """Returns it with the iterations of `earlier` editions counted in, for sites that join."""
         networks = replace(self.networks, iterations=self.networks.iterations + earlier)
         return StartFile(self.header, networks)
@@ -214,7 +214,7 @@ class StartFile:
     def content(self) -> bytes:
         return encode(self.networks, self.header)
 
-    def for_neighbor(self, algorithm: str) -> "StartFile":
+    def for_neighbor(self, algorithm: str) -> StartFile:
         """Returns what may leave the site in a run of this algorithm.
 
         A discriminator does so only if both the earlier run and this one exchange theirs.

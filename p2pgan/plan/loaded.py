@@ -66,7 +66,7 @@ class LoadedPlan(Plan):
     """If set, privacy noise comes from a cryptographic generator, and not from the run's seed."""
     own_classes: tuple[str, ...] = field(default=(), repr=False)
     """Class names by label, for a node's own or in-memory images. Peers may have other names."""
-    streams: Mapping[str, "Stream"] = field(default_factory=dict, repr=False)
+    streams: Mapping[str, Stream] = field(default_factory=dict, repr=False)
     """Each node's data stream, if a `Task` trains on data that the program passed in."""
     local_states: dict[str, Callable[[], bytes]] = field(default_factory=dict, repr=False)
     """How to get each node's local state of a `Task`. The latest `cohort` of a node sets it."""
@@ -282,7 +282,7 @@ class LoadedPlan(Plan):
         *,
         threads: int | None = None,
         rows: dict[Net, Tensor] | None = None,
-        asking: "Asking | None" = None,
+        asking: Asking | None = None,
     ) -> Cohort:
         """Returns a new `Cohort`, which trains the networks of several nodes in batched steps.
 
@@ -327,7 +327,7 @@ class LoadedPlan(Plan):
             return ModuleGame(game_of(self.config.train))
         return self.model.family.task(self.setup(nodes)) if self.model.sites else None
 
-    def setup(self, nodes: Iterable[str]) -> "Setup":
+    def setup(self, nodes: Iterable[str]) -> Setup:
         """Returns what the family of a model that tells sites apart needs to train these nodes."""
         assert self.size_table is not None
         own, shards = self.lessons, {node: self.shards[node] for node in nodes}
@@ -376,7 +376,7 @@ class LoadedPlan(Plan):
         shards = {node: self.shards[node] for node in sorted(self.attackers)}
         return poisoned(self.dataset, shards, kind, self.config.seed)
 
-    def batches(self, nodes: Sequence[str]) -> "RealBatches":
+    def batches(self, nodes: Sequence[str]) -> RealBatches:
         """Returns a new source of real training batches for `nodes`; Poisson-sampled under DP."""
         config, seed = self.config, self.config.seed
         assert config.batch_size is not None
@@ -493,7 +493,5 @@ class LoadedPlan(Plan):
     def sums(self, node: str) -> bytes:
         return self.scoring.sums(node)
 
-    def everybody(
-        self, totals: Iterable[tuple[int, bytes]]
-    ) -> "sums_module.SharedReference | None":
+    def everybody(self, totals: Iterable[tuple[int, bytes]]) -> sums_module.SharedReference | None:
         return sums_module.everybody(totals)

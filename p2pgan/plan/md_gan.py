@@ -262,7 +262,7 @@ class Payloads:
     """Whether generated images travel as a byte per value."""
 
     @classmethod
-    def of(cls, parties: Parties) -> "Payloads":
+    def of(cls, parties: Parties) -> Payloads:
         classes = parties.plan.model.classes if parties.config.train.conditional else 0
         md, logits = parties.config.md, parties.judge_together
         return cls(parties.batch_shape, classes, md.share, logits, md.images == "bytes")

@@ -69,7 +69,7 @@ class JointPayloads:
     mask_labels: int = 0
 
     @classmethod
-    def of(cls, parties: Parties) -> "JointPayloads":
+    def of(cls, parties: Parties) -> JointPayloads:
         md, model = parties.config.md, parties.plan.model
         generator = cast(JointGenerator, cast(ModuleLayer, model.generator.layers[0]).module)
         images = Payloads(parties.batch_shape, 0, md.share, has_bytes=md.images == "bytes")

@@ -244,7 +244,7 @@ class Batch(NamedTuple):
 
 
 def example_batches(
-    plan: "LoadedPlan", node: str, count: int, *, is_held_out: bool
+    plan: LoadedPlan, node: str, count: int, *, is_held_out: bool
 ) -> Iterator[Batch]:
     """Yields all of a node's held-out or training examples, or `count` that are evenly spread."""
     size, data = plan.config.batch_size or 1, plan.dataset
@@ -300,7 +300,7 @@ def streams_of(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, Stream]:
     return dealt(streams, nodes) if streams else {}
 
 
-def step_of(plan: "LoadedPlan", nodes: Sequence[str]) -> OwnStep:
+def step_of(plan: LoadedPlan, nodes: Sequence[str]) -> OwnStep:
     """Returns the object that trains `nodes` by calling the `step` of the user's `Task`.
 
     From now on, `plan` scores and saves these nodes with that object's local states.

@@ -155,7 +155,7 @@ class Plan(ABC):
         """Returns the feature statistics of a node's test images, in a form that can be added."""
         raise AssertionError(f"`{node}` shares none")
 
-    def everybody(self, totals: Iterable[tuple[int, bytes]]) -> "SharedReference | None":
+    def everybody(self, totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
         """Combines nodes' feature statistics into the reference for an FID over all their images.
 
         Each entry of `totals` is a number of nodes and the encoded sum of their statistics.
@@ -322,7 +322,7 @@ class Plan(ABC):
         """The ids of the simulated attackers that only pretend to train (`free-rider`)."""
         return self.attackers if self.config.attack.kind == "free-rider" else frozenset()
 
-    def liar(self, node: str) -> "attacks.Liar | None":
+    def liar(self, node: str) -> attacks.Liar | None:
         """Returns the object that falsifies what `node` sends; `None` if the node is honest."""
         config = self.config
         return attacks.Liar(config.attack, node, config.seed) if node in self.attackers else None
@@ -428,13 +428,13 @@ class Plan(ABC):
         }
 
     @cached_property
-    def sparse(self) -> "Mapping[Net, SparseCodec]":
+    def sparse(self) -> Mapping[Net, SparseCodec]:
         """The sparse encoder of weight changes for each network; empty without `codec.sparse`."""
         share_and_rank, bits = self.algorithm.sparse(self.config), self.config.codec.bits
         return {} if share_and_rank is None else self._sparse_codecs(bits, *share_and_rank)
 
     @cached_property
-    def change_codecs(self) -> "Mapping[Net, SparseCodec]":
+    def change_codecs(self) -> Mapping[Net, SparseCodec]:
         """The codecs of the changes that a peer may receive; empty if it gets only whole networks.
 
         Peers of a `joint-` model send changes unasked on a slow link, unless `codec.format` is
@@ -446,13 +446,13 @@ class Plan(ABC):
             return self._sparse_codecs(_SLOW_LINK_BITS, share=1.0, rank=0)
         return self.sparse
 
-    def _sparse_codecs(self, bits: int, share: float, rank: int) -> "Mapping[Net, SparseCodec]":
+    def _sparse_codecs(self, bits: int, share: float, rank: int) -> Mapping[Net, SparseCodec]:
         return {
             net: SparseCodec(tuple(one.matrices), one.size - one.parameters, bits, share, rank)
             for net, one in self.model.networks.items()
         }
 
-    def copies(self, nets: Iterable[Net]) -> "Copies":
+    def copies(self, nets: Iterable[Net]) -> Copies:
         """Returns a new store of the last weights that a node and each neighbor both know.
 
         Sparse gossip sends only changes relative to them. `nets` are the networks sent together.

@@ -123,7 +123,7 @@ def prepare_results(
 
 def _prepared(
     config: RunConfig,
-    gather: "Callable[[RunConfig, Algorithm], Gathered]",
+    gather: Callable[[RunConfig, Algorithm], Gathered],
     say: Say,
     clock: Clock | None,
     training: int | None,

@@ -56,7 +56,7 @@ _UNTRAINED_SAMPLES = 64
 
 def scores_record(
     scores: Scores,
-    shared: "sums_module.SharedReference | None",
+    shared: sums_module.SharedReference | None,
     *,
     iterations: int,
     epsilon: float | None,
@@ -303,7 +303,7 @@ class Scoring:
         )
 
     @cached_property
-    def shared_reference(self) -> "sums_module.SharedReference | None":
+    def shared_reference(self) -> sums_module.SharedReference | None:
         """The pooled feature statistics of all simulated sites' test images, for a common FID.
 
         It is `None` if the run does not pool statistics, or too few sites have enough test images.

@@ -188,7 +188,7 @@ class Situation:
         is_group = self.nodes != 1 and self.nodes <= TABLE_NODES_MAX
         return is_group and not _has_other_draw(self.config)
 
-    def led_by_large_sites(self, are_small: Sequence[bool]) -> "Situation":
+    def led_by_large_sites(self, are_small: Sequence[bool]) -> Situation:
         """Returns this run with the image shape that it would have without its small sites."""
         small = [place for place, is_small in enumerate(are_small) if is_small]
         large = sources.survey_sites(reading_rules(self.config), self._places_without(small))[0]

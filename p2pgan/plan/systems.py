@@ -5,7 +5,7 @@ Each difference between these systems is a method, so that callers need not chec
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import ClassVar, Final, NamedTuple, TypeVar
+from typing import ClassVar, Final, NamedTuple
 
 from p2pgan.compression import formats
 from p2pgan.config.model_kind import model_kind
@@ -28,7 +28,6 @@ OWN_WITH_COORDINATOR = ("coordinator", "dataset", "allow_disconnected")
 """Keys beside `LOCAL_KEYS` in which a coordinator and its workers may differ: timeouts, the path
 of the data set (its name counts), and a demand on the overlay that a star always meets."""
 
-Site = TypeVar("Site")
 
 Nodes = tuple[str, ...]
 
@@ -86,7 +85,7 @@ class System:
         """The scheme by which the data set is split into shards."""
         return self.config.partition
 
-    def separate_sites(self, sites: Mapping[str, Site]) -> Mapping[str, Site]:
+    def separate_sites[Site](self, sites: Mapping[str, Site]) -> Mapping[str, Site]:
         """Returns the sites that each become a node: all, or none in centralized training."""
         return sites
 
@@ -176,7 +175,7 @@ class Centralised(System):
     shards = 1
     partition = "iid"
 
-    def separate_sites(self, sites: Mapping[str, Site]) -> Mapping[str, Site]:
+    def separate_sites[Site](self, sites: Mapping[str, Site]) -> Mapping[str, Site]:
         del sites
         return {}
 

@@ -4,7 +4,7 @@ A checkpoint is due every few rounds, at the end of a round after some seconds, 
 schedule by time, a failed checkpoint is retried with exponential backoff.
 """
 
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -21,8 +21,6 @@ RETRY_MAX_S: Final = 60.0
 
 FINAL_TRIES: Final = 4
 """Attempts at the final save, spread over the drain time."""
-
-S = TypeVar("S")
 
 
 class Vote(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,7 +69,7 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
     """What the guard holds against each neighbor, and those that it leaves out."""
 
 
-def decoded(data: bytes, kind: type[S]) -> S:
+def decoded[S](data: bytes, kind: type[S]) -> S:
     """Decodes the protocol state that was saved in a checkpoint, as type `kind`.
 
     Raises:

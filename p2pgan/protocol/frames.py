@@ -88,7 +88,7 @@ def decode(frames: Sequence[bytes | memoryview]) -> tuple[Message, bytes | memor
         message = _decoder.decode(body)
     except msgspec.ValidationError as error:
         raise _remote("a valid p2pgan message", _place_of(error), "frame 0") from None
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         raise _remote("a valid p2pgan message", "invalid msgpack", "frame 0") from None
     if isinstance(message, Chunk) != bool(len(payload)):
         raise _remote(

@@ -141,7 +141,7 @@ class Mix(Instruction, frozen=True, kw_only=True):
         returned = {arrival.exchange for arrival in self.arrivals if not arrival.data}
         return frozenset(returned.union(self.bases.values()))
 
-    def with_kept(self, kept: Mapping[str, bytes]) -> "Mix":
+    def with_kept(self, kept: Mapping[str, bytes]) -> Mix:
         """Returns a copy of this instruction that includes the previously sent weights it needs.
 
         `kept` maps transfer ids to the bytes that this node sent.

@@ -76,7 +76,7 @@ class PeerStatistics:
     """Dropped vectors, counted by `gate.reason_of`."""
 
     @classmethod
-    def of(cls, link: Link, traffic: VectorCounts, believed: str = "") -> "PeerStatistics":
+    def of(cls, link: Link, traffic: VectorCounts, believed: str = "") -> PeerStatistics:
         return cls(
             peer=link.peer,
             state="left" if link.left else believed or link.outward.value,
@@ -104,7 +104,7 @@ class ScoreStatistics:
     initial_fid: float | None = None
 
     @classmethod
-    def of(cls, event: ScoringDone, *, round: int, iterations: int) -> "ScoreStatistics":
+    def of(cls, event: ScoringDone, *, round: int, iterations: int) -> ScoreStatistics:
         return cls(round=round, iterations=iterations, **msgspec.structs.asdict(event))
 
     def as_record(self, after: Literal["agree", "average"] | None = None) -> Scores:

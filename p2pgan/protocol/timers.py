@@ -8,7 +8,7 @@ import math
 from collections import deque
 from dataclasses import dataclass
 from statistics import median
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.instructions import CancelTimer, SetTimer
@@ -104,10 +104,7 @@ class Deadline:
         return max(self._settings.min_s, SLACK * middle, usual)
 
 
-Key = TypeVar("Key", str, int)
-
-
-class Alarms(Generic[Key]):
+class Alarms[Key: (str, int)]:
     """Multiplexes many timeouts (alarms), each identified by a key, onto one named timer.
 
     Invariant: while any alarm is pending, the timer is set no later than the earliest.

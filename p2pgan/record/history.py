@@ -86,7 +86,7 @@ class RunHistory:
         """The iterations and finite FIDs of each node."""
 
     @classmethod
-    def of(cls, log: Log) -> "RunHistory":
+    def of(cls, log: Log) -> RunHistory:
         """Returns the history of a whole log. Raises `RecordError` if the log cannot be read."""
         history = cls()
         for record in skimmed(log):

@@ -176,7 +176,7 @@ def old_parts(log: Path) -> dict[int, Path]:
     """
     try:
         names = os.listdir(log.parent)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return {}
     begin, end = log.stem + ".", log.suffix
     parts: dict[int, Path] = {}
@@ -315,6 +315,6 @@ def _is_complete(line: bytearray) -> bool:
     """Returns whether `line` is complete JSON. A truncated JSON object never parses."""
     try:
         msgspec.json.decode(line.decode("utf-8-sig", "replace").rstrip("\x1a"), type=dict | list)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return False
     return True

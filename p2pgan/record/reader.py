@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain
 from pathlib import Path, PurePosixPath
-from typing import Any, Final, TypeAlias, Union
+from typing import Any, Final, Union
 from unicodedata import normalize
 
 import msgspec
@@ -36,7 +36,7 @@ _envelopes: Final = msgspec.json.Decoder(Envelope)
 _bodies: Final = msgspec.json.Decoder(AnyBody)
 _lines: Final[msgspec.json.Decoder[Any]] = msgspec.json.Decoder(Union[LINES])  # noqa: UP007
 
-Decode: TypeAlias = Callable[[bytes], list[Record]]
+type Decode = Callable[[bytes], list[Record]]
 
 
 GULP: Final = 512
@@ -217,7 +217,7 @@ def _decoded(chunk: LineBlock, decode: Decode, run: _OneRun | None) -> Iterable[
     """
     try:
         records = [] if _has_many_digits(chunk.lines) else decode(chunk.lines)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         records = []
     versions = {record.schema for record in records}
     if len(records) == chunk.number and all(map(is_readable, versions)):
@@ -310,7 +310,7 @@ def _refusal(line: bytes, at: str, what: str) -> RecordError:
     """Returns the error for a line that has another major schema version or is malformed."""
     try:
         schema = _decode_version(line).schema
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         schema = SCHEMA
     if not is_readable(schema):
         return version_error(schema, at)

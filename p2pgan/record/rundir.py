@@ -425,7 +425,7 @@ def withdrawn(directory: RunDirectory) -> dict[str, bool]:
     path = directory.path / _FILE
     try:
         return msgspec.json.decode(path.read_bytes(), type=dict[str, bool])
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return {}
     except (OSError, ValueError, msgspec.DecodeError) as error:
         message = f"cannot read which sites have withdrawn: {error}"

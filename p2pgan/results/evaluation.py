@@ -277,7 +277,7 @@ class Worth:
     samples: tuple[ImagesU8, Labels]
 
     @classmethod
-    def of(cls, sampler: Sampler, whole: Dataset) -> "Worth | None":
+    def of(cls, sampler: Sampler, whole: Dataset) -> Worth | None:
         """Draws the samples. Returns `None` unless two real classes are among the generator's."""
         like = whole.labels[np.isin(whole.labels, known_classes(sampler))]
         if len(np.unique(like)) < 2 or whole.classes > len(sampler.class_names):

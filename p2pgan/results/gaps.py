@@ -74,7 +74,7 @@ def shortness(model: Model, vector_V: Tensor) -> str:
 # Says which sites' images contradict the others', in a run and in `data check`.
 
 
-def disagreements(found: "Sequence[Finding]", classes: Sequence[str]) -> list[Disagreement]:
+def disagreements(found: Sequence[Finding], classes: Sequence[str]) -> list[Disagreement]:
     """Names the classes in some findings. Classes without names are called by their numbers."""
 
     def name(label: int) -> str:

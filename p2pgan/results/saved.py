@@ -126,7 +126,7 @@ class Run:
     """Which of each node's `CHECKPOINTS` is read."""
 
     @classmethod
-    def open(cls, path: Path, model: str | None = None) -> "Run":
+    def open(cls, path: Path, model: str | None = None) -> Run:
         """Opens the run in a directory.
 
         Args:
@@ -161,7 +161,7 @@ class Run:
             raise CheckpointError(expected=expected, got=f"`{run.model.name}`", at=run.model.place)
         return run
 
-    def at_checkpoint(self, kept: str) -> "Run":
+    def at_checkpoint(self, kept: str) -> Run:
         """Returns the same run, reading each node's `last`, `best` or `personal` checkpoint.
 
         Raises:
@@ -180,12 +180,12 @@ class Run:
         last = self.directory.checkpoint(node)
         return last if self.kept == "last" else last.with_name(f"{self.kept}.safetensors")
 
-    def scored_by(self, scorer: str) -> "Run":
+    def scored_by(self, scorer: str) -> Run:
         """Returns a copy of this run that computes scores with the feature network `scorer`."""
         score = msgspec.structs.replace(self.config.score, scorer=scorer)
         return replace(self, config=msgspec.structs.replace(self.config, score=score))
 
-    def on_device(self, device: str) -> "Run":
+    def on_device(self, device: str) -> Run:
         """Returns the same run, to be scored on `cpu`, `cuda`, `mps` or `auto`.
 
         Raises:

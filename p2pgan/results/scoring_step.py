@@ -98,7 +98,7 @@ def scores_for_log(
     plan: Plan,
     vector_P: Tensor,
     node: str,
-    shared: "SharedReference | None",
+    shared: SharedReference | None,
     *,
     is_result: bool = False,
 ) -> Scores:
@@ -119,7 +119,7 @@ def scores_for_log(
 def record_of(
     plan: Plan,
     networks: Checkpoint,
-    shared: "SharedReference | None",
+    shared: SharedReference | None,
     epsilon: float | None,
     *,
     is_result: bool = False,

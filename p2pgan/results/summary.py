@@ -271,7 +271,7 @@ class Ensemble:
     """Their networks, by node."""
 
     @classmethod
-    def of(cls, plan: Plan, directory: RunDirectory) -> "Ensemble | None":
+    def of(cls, plan: Plan, directory: RunDirectory) -> Ensemble | None:
         """Returns the ensemble of a run's saved generators, or `None` if there are not several.
 
         Simulated attackers and a coordinator's workers are left out.

@@ -47,7 +47,7 @@ def format_of(header: str, at: str) -> int:
     return found
 
 
-def current_header(about: "CheckpointHeader") -> "CheckpointHeader":
+def current_header(about: CheckpointHeader) -> CheckpointHeader:
     """Returns a header of format 1 with today's name and layout of its model."""
     name, layout = about.model, about.layout
     if model_kind(name).is_read_only:
@@ -58,8 +58,8 @@ def current_header(about: "CheckpointHeader") -> "CheckpointHeader":
 
 
 def current_tensors(
-    about: "CheckpointHeader", tensors: dict[str, Tensor], wanted: Model | None
-) -> tuple["CheckpointHeader", dict[str, Tensor]]:
+    about: CheckpointHeader, tensors: dict[str, Tensor], wanted: Model | None
+) -> tuple[CheckpointHeader, dict[str, Tensor]]:
     """Returns a checkpoint's header and tensors as the `wanted` model takes them."""
     if model_kind(about.model).is_read_only:
         return about, {name: tensor for name, tensor in tensors.items() if name != "D"}

@@ -124,5 +124,5 @@ def with_sketches(what: str, family: str, *, has_generator: bool, has_discrimina
 def _status_in(run: Path) -> _Status | None:
     try:
         return msgspec.json.decode((run / RECORD / "status.json").read_bytes(), type=_Status)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None

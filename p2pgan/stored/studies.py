@@ -14,14 +14,12 @@ import tomllib
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.errors import RecordError
-
-Content = TypeVar("Content")
 
 RECORD: Final = "study"
 """The folder of the signed record."""
@@ -231,7 +229,7 @@ def _void(entries: dict[str, _Entry], signers: dict[str, bytes], founder: bytes)
     return {place for place, key in signers.items() if place not in known.get(key, (place,))}
 
 
-def _read(path: Path, kind: type[Content]) -> Content:
+def _read[Content](path: Path, kind: type[Content]) -> Content:
     try:
         return _decoded(path.read_bytes(), kind, path)
     except OSError as error:
@@ -239,7 +237,7 @@ def _read(path: Path, kind: type[Content]) -> Content:
         raise RecordError(message=message, at=str(path)) from None
 
 
-def _decoded(data: bytes, kind: type[Content], path: Path) -> Content:
+def _decoded[Content](data: bytes, kind: type[Content], path: Path) -> Content:
     try:
         if path.suffix == ".json":
             return msgspec.json.decode(data, type=kind)

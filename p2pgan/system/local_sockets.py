@@ -87,7 +87,7 @@ def may_listen(pid: int) -> bool:
         os.kill(pid, 0)
     except ProcessLookupError:
         return False
-    except (PermissionError, OverflowError):
+    except PermissionError, OverflowError:
         return True
     return True
 

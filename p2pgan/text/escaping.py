@@ -55,7 +55,7 @@ def shell_word(word: str | os.PathLike[str]) -> str:
     return quoted(f"./{text}" if is_like_option else text)
 
 
-def without_mathtext(figure: "Figure") -> None:
+def without_mathtext(figure: Figure) -> None:
     """Stops matplotlib from reading `$` in a figure's texts as math, except in labels like 10^3."""
     from matplotlib.text import Text
 

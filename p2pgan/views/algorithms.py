@@ -71,7 +71,7 @@ def is_of_built_in_gan(log: Log) -> bool:
     return not (scorer_of(settings) in OF_SINGLE or is_own(str(settings.get("model"))))
 
 
-def as_used(overlay: "Overlay", algorithm: object) -> "Overlay":
+def as_used(overlay: Overlay, algorithm: object) -> Overlay:
     """Returns the graph along which the nodes actually communicate under `algorithm`.
 
     This is `overlay`, unless the algorithm has a coordinator: then it is a star around that.
@@ -81,7 +81,7 @@ def as_used(overlay: "Overlay", algorithm: object) -> "Overlay":
     return star_around(overlay.nodes) if traits_of(algorithm).has_coordinator else overlay
 
 
-def overlay_with(log: Log, nodes: Iterable[str], links: Iterable[tuple[str, str]]) -> "Overlay":
+def overlay_with(log: Log, nodes: Iterable[str], links: Iterable[tuple[str, str]]) -> Overlay:
     """Returns the overlay with which a run began, if any, extended by these nodes and links.
 
     Raises:

@@ -49,7 +49,7 @@ _SHEET_MAX = 1024
 
 
 @styled()
-def samples_figure(images_by_label: Mapping[str, npt.NDArray[Any]], caption: str) -> "Figure":
+def samples_figure(images_by_label: Mapping[str, npt.NDArray[Any]], caption: str) -> Figure:
     """Returns a figure with one labeled row of images per entry, as wide as a column of a paper.
 
     Each entry has the shape (images, channels, height, width).
@@ -68,7 +68,7 @@ def sheets_inches(sheets: Sequence[tuple[str, Pixels]], columns: int) -> float:
 
 
 def draw_sheets(
-    figure: "Figure | SubFigure", sheets: Sequence[tuple[str, Pixels]], columns: int
+    figure: Figure | SubFigure, sheets: Sequence[tuple[str, Pixels]], columns: int
 ) -> None:
     """Fills a figure with a grid of (label, picture) entries, `columns` wide.
 
@@ -87,7 +87,7 @@ def draw_sheets(
     axes.set_axis_off()
 
 
-def rows_figure(images_by_label: Mapping[str, npt.NDArray[Any]], title: str) -> "Figure":
+def rows_figure(images_by_label: Mapping[str, npt.NDArray[Any]], title: str) -> Figure:
     """Returns a figure with one labeled row of images per entry; rows may differ in length."""
     from matplotlib.figure import Figure
 
@@ -172,7 +172,7 @@ def smoothed_sheet(file: bytes, count: int, columns: int) -> bytes:
         pixels = np.atleast_3d(imread(io.BytesIO(file)))
         channels = 3 if pixels.shape[2] >= 3 else 1
         grid = pixels[..., :channels].reshape(rows, height, columns, width, channels)
-    except (OSError, SyntaxError, ValueError):  # a damaged file, or not this grid
+    except OSError, SyntaxError, ValueError:  # a damaged file, or not this grid
         return file
     images_KCHW = grid.transpose(0, 2, 4, 1, 3).reshape(-1, channels, height, width)
     return _grid_png(2 * images_KCHW[:count] - 1, columns)
@@ -223,7 +223,7 @@ def _enlargement(side: int, scale: int) -> npt.NDArray[np.float64]:
 
 
 def draw_line(
-    axes: "Axes",
+    axes: Axes,
     points: Sequence[Sequence[float | None]],
     series: int,
     style: str = "-",
@@ -243,7 +243,7 @@ def draw_line(
     axes.plot(x, y, color=color, linestyle=style, **marker(series, len(x)))
 
 
-def stroke(color: str, style: str = "-", **look: Any) -> "Line2D":
+def stroke(color: str, style: str = "-", **look: Any) -> Line2D:
     """Returns a matplotlib line without data, for use as a legend entry."""
     from matplotlib.lines import Line2D
 
@@ -251,7 +251,7 @@ def stroke(color: str, style: str = "-", **look: Any) -> "Line2D":
 
 
 def finish(
-    axes: "Axes",
+    axes: Axes,
     title: str,
     *,
     x: str = "iterations",
@@ -283,13 +283,13 @@ def finish(
         axes.xaxis.set_major_formatter("{x:,.0f}")
 
 
-def from_zero(sharing: Sequence["Axes"]) -> None:
+def from_zero(sharing: Sequence[Axes]) -> None:
     """Sets the y-axis that the panels in `sharing` share to run from 0 to just above their data."""
     tops = [axes.dataLim.y1 for axes in sharing if axes.lines and math.isfinite(axes.dataLim.y1)]
     sharing[0].set_ylim(0, HEADROOM * max(tops, default=0) or 1)
 
 
-def logarithmic(axes: "Axes", which: Literal["x", "y"] = "y") -> None:
+def logarithmic(axes: Axes, which: Literal["x", "y"] = "y") -> None:
     """Makes an axis logarithmic, with plain tick labels even if it spans less than a decade."""
     from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocator
 
@@ -308,7 +308,7 @@ def in_lines(text: str, width: int) -> str:
     return "\n".join(textwrap.fill(line, max(width, 1)) for line in text.splitlines())
 
 
-def png(figure: "Figure") -> bytes:
+def png(figure: Figure) -> bytes:
     """Returns the figure as a PNG file."""
     file = io.BytesIO()
     without_mathtext(figure)

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import islice
 from pathlib import Path, PureWindowsPath
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct, ValidationError, convert
 from msgspec.structs import replace
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 Names = Mapping[str, str]
 """The name of each site, by the id of its node."""
 
-S = TypeVar("S", bound=Struct)
 
 _HEAD_RECORDS: Final = 100
 """The number of records at the head of a log among which the run's settings are looked for."""
@@ -110,12 +109,12 @@ def ids_in(log: Log) -> Mapping[str, str]:
     return {name: node for node, name in log.names.items()} if isinstance(log, _Retold) else {}
 
 
-def relabeled(overlay: "Overlay", log: Log) -> "Overlay":
+def relabeled(overlay: Overlay, log: Log) -> Overlay:
     """Returns a run's overlay with its nodes called as in the records of `log`."""
     return with_site_names(overlay, log) if isinstance(log, _Retold) else overlay
 
 
-def with_site_names(overlay: "Overlay", log: Log) -> "Overlay":
+def with_site_names(overlay: Overlay, log: Log) -> Overlay:
     """Returns a run's overlay with its sites' names in place of node ids."""
     if not (names := site_names(log)):
         return overlay
@@ -143,7 +142,7 @@ def renamed(record: Record, names: Names) -> Record:
     return _with_names(record, names)
 
 
-def _with_names(struct: S, names: Names) -> S:
+def _with_names[S: Struct](struct: S, names: Names) -> S:
     changes: dict[str, Any] = {}
     for field in struct.__struct_fields__:
         if not (value := getattr(struct, field)):
@@ -236,7 +235,7 @@ class Sharing:
             text = text.replace(f"`{path}`", f"`{short}`")
         return _FOLDERS.sub("", text)
 
-    def fields(self, struct: S) -> S:
+    def fields[S: Struct](self, struct: S) -> S:
         """Returns the body of a record, or a problem, with nothing local in its fields."""
         if isinstance(struct, Problem) and struct.code == "unknown_classes":
             return replace(struct, text="the generator has not learned some classes")

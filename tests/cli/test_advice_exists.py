@@ -110,7 +110,7 @@ def takes(parameter, value):
         return True
     try:
         parameter.process_value(CONTEXT, [value] if parameter.multiple else value)
-    except (typer.BadParameter, P2PGanError):
+    except typer.BadParameter, P2PGanError:
         return False
     return not parameter.is_flag
 

@@ -300,7 +300,7 @@ def test_the_slides_of_one_patient_count_once(source):
     if source == "column":
         slides = [*map(",".join, zip(slides, people, strict=True))]
     elif source == "table":
-        rows = map("{},{}".format, ["file", *files], people)
+        rows = map("{},{}".format, ["file", *files], people, strict=True)
         Path("scans/who.csv").write_text("\n".join(rows))
     Path("scans/about.csv").write_text("\n".join(slides))
     assert max(trained(planned())[0]) < 26

@@ -25,7 +25,9 @@ PARTIAL = {"membership.views": "partial"}
 
 
 def plan_of(nodes, changes):
-    tables = merge({"nodes": nodes, "overlay": "ring"}, *map(nested, changes, changes.values()))
+    tables = merge(
+        {"nodes": nodes, "overlay": "ring"}, *map(nested, changes, changes.values(), strict=True)
+    )
     return stand_in(config_from(tables, at="test"))
 
 

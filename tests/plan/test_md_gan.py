@@ -139,7 +139,7 @@ def test_bytes_are_the_nearest_level_and_labels_exact(largest, classes):
     images = torch.rand(2, *layout.shape, generator=torch.Generator().manual_seed(0)) * 2 - 1
     images = images * largest
     labels_KB = torch.tensor([[0, 256, 999], [255, 1, 300]]) * bool(classes)
-    data = b"".join(map(layout.batch, images, labels_KB))
+    data = b"".join(map(layout.batch, images, labels_KB, strict=True))
     assert len(data) == layout.batches_bytes == 2 * (4 + 28 + 12 * bool(classes))
     got = layout.batches(data, torch.device("cpu"))
     assert torch.equal(torch.cat([fakes.labels_NB for fakes in got]), labels_KB)

@@ -35,7 +35,7 @@ def verdict_of(tmp_path, write):
 def test_a_node_is_named_only_if_its_interval_meets_no_other(verdict_of, seed):
     rng = np.random.default_rng(seed)
     fids, margins = rng.uniform(10, 50, 3), rng.uniform(1, 6, 3)
-    verdict = verdict_of(*map(scores, fids.tolist(), margins.tolist()))
+    verdict = verdict_of(*map(scores, fids.tolist(), margins.tolist(), strict=True))
     meets = abs(fids[:, None] - fids) <= margins[:, None] + margins
     for named, place in ((verdict.best, fids.argmin()), (verdict.worst, fids.argmax())):
         assert (named and named.id) == (str(place) if meets[place].sum() == 1 else None)

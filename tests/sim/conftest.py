@@ -6,7 +6,6 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 import torch
@@ -23,7 +22,6 @@ NOWHERE = Path("no-data-needed")
 PATIENCE_S = 60
 
 Simulate = Callable[..., Finished]
-T = TypeVar("T")
 
 
 @pytest.fixture(autouse=True)

@@ -323,7 +323,7 @@ def diagnosed(folder, *parts, **config):
     [((2, 2, 3), ""), ((2, 2, 4), "c"), ((2, 4, 12), "cb"), ((2, 8, 8), "bc")],
 )
 def test_a_machine_is_slow_against_those_that_keep_up(tmp_path, times_s, slow):
-    findings = diagnosed(tmp_path, *map(life, "abc", times_s)).findings
+    findings = diagnosed(tmp_path, *map(life, "abc", times_s, strict=True)).findings
     assert [(one.kind, one.nodes) for one in findings] == [("slow_node", [*slow])] * bool(slow)
 
 

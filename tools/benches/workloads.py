@@ -4,7 +4,6 @@ import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 import typer
@@ -13,9 +12,6 @@ from p2pgan.gan.models import model
 from tools.benches.counts import iteration, state_bytes
 from tools.benches.jobs import Ceilings, Job
 from tools.benches.run import Measured, Simulation, speed_of
-
-W = TypeVar("W")
-"""A workload."""
 
 
 class Bar(msgspec.Struct, frozen=True, kw_only=True):
@@ -103,7 +99,7 @@ class Workload:
 
     name: str
     jobs: Mapping[str, Job] = field(default_factory=dict)
-    judge: Callable[["Workload", Results, Limits], Outcome]
+    judge: Callable[[Workload, Results, Limits], Outcome]
     runs: Mapping[str, Callable[[Path], float]] = field(default_factory=dict)
     """Whole runs in place of jobs; what each gives is in `Measured.per_s`."""
 
@@ -405,7 +401,7 @@ WORKLOADS = {
 """All workloads by name, in the order of the table."""
 
 
-def chosen(only: str, workloads: Mapping[str, W]) -> list[W]:
+def chosen[W](only: str, workloads: Mapping[str, W]) -> list[W]:
     """The workloads of a list of their names, such as `w1,w2`; all, if it is empty.
 
     Raises:

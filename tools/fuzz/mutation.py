@@ -81,7 +81,7 @@ class Mutator:
                     value = self._exchanged(value, rng)
                     yield self._form.write(value)[:MOST_BYTES]
                 return
-            except (ValueError, TypeError, RecursionError, OverflowError):
+            except ValueError, TypeError, RecursionError, OverflowError:
                 pass  # not of that form any more, or nothing that it can hold
         for _ in range(changes):
             data = self._spoiled(data, rng)[:MOST_BYTES]

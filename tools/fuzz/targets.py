@@ -227,7 +227,7 @@ def machine(data: bytes, *, kind: str) -> None:
     """A conversation with a machine."""
     try:
         script = MSGPACK.read(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return
     if isinstance(script, list):
         dialogue.play(kind, script)
@@ -285,7 +285,7 @@ def _tried(reads: Callable[..., Any], *given: Any, kinds: type[P2PGanError] = P2
 
 
 @cache
-def _folder() -> "tempfile.TemporaryDirectory[str]":
+def _folder() -> tempfile.TemporaryDirectory[str]:
     return tempfile.TemporaryDirectory(prefix="p2pgan-fuzz-")
 
 

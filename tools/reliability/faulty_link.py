@@ -42,7 +42,7 @@ class Link:
                     async with asyncio.TaskGroup() as group:
                         group.create_task(self._carry(reader, target))
                         group.create_task(self._carry(answers, writer))
-        except* (OSError, asyncio.CancelledError):
+        except* OSError, asyncio.CancelledError:
             pass  # either end is gone, or the link is
 
     async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

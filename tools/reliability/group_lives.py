@@ -107,7 +107,7 @@ class Node:
         self.giver = self.taker = None
         self.is_running = False
 
-    def admits(self, other: "Node") -> bool:
+    def admits(self, other: Node) -> bool:
         return self.keys.node_of(other.keys.own.public) == other.name
 
     def handle(self, event: object, now: float) -> list:
@@ -122,7 +122,7 @@ class Node:
         if self.start.agree(wanted, () if self.meeting.has_begun else self.meeting.absent):
             self.taker = Taker(self.edition.code, wanted, lambda x: self.start.accept(x, wanted))
 
-    def accepts(self, other: "Node") -> bool:
+    def accepts(self, other: Node) -> bool:
         """Returns whether a handshake succeeds, even though both have named their run alike."""
         ours, theirs = (
             listed(msgspec.structs.replace(one.config, start_fingerprint=one.start.fingerprint), {})

@@ -49,7 +49,7 @@ class Images(NamedTuple):
     pixels: np.ndarray
     labels: np.ndarray
 
-    def some(self, places: Any) -> "Images":
+    def some(self, places: Any) -> Images:
         return Images(self.pixels[places], self.labels[places])
 
 

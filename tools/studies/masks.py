@@ -41,7 +41,7 @@ class Pairs(NamedTuple):
     images: np.ndarray
     masks: np.ndarray
 
-    def some(self, places: np.ndarray | slice) -> "Pairs":
+    def some(self, places: np.ndarray | slice) -> Pairs:
         return Pairs(self.images[places], self.masks[places])
 
 

@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
@@ -18,8 +18,6 @@ from p2pgan.sim.lockstep.gossip import Exchanged, Lockstep
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 from p2pgan.types import Net
-
-S = TypeVar("S", bound=Simulation)
 
 
 class Sent(NamedTuple):
@@ -42,7 +40,7 @@ class _Overheard(Lockstep):
 
 
 @contextmanager
-def unrecorded(kind: type[S], experiment: LoadedPlan) -> Iterator[S]:
+def unrecorded[S: Simulation](kind: type[S], experiment: LoadedPlan) -> Iterator[S]:
     """Opens a simulation that leaves no files."""
     with tempfile.TemporaryDirectory() as folder:
         nodes = RankNodes(Ranks(Alone()), len(experiment.nodes))

@@ -218,7 +218,7 @@ class Submission:
     @classmethod
     def create(
         cls, directory: ComparisonDirectory, engine: EngineName, orders: Mapping[str, Order]
-    ) -> "Submission":
+    ) -> Submission:
         """Creates a folder with one job file per run, and a JSON file that lists the runs.
 
         `orders` maps each run's name to its job description. Nothing is submitted yet.

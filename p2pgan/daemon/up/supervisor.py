@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -34,8 +34,6 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.system.signals import stopped_by_signals
 from p2pgan.views.site_names import site_names
 from p2pgan.views.terminal.live import MergedView
-
-Told = TypeVar("Told")
 
 # -- ports -----------------------------------------------------------------------------------------
 
@@ -258,7 +256,7 @@ def _begun(
     return plan, begin(plan, out, overlay.with_addresses(addresses))
 
 
-def _ignoring_os_errors(tell: Callable[[Told], None]) -> Callable[[Told], None]:
+def _ignoring_os_errors[Told](tell: Callable[[Told], None]) -> Callable[[Told], None]:
     """Wraps a callback so that an `OSError`, as from a closed terminal, is ignored."""
 
     def told(what: Told) -> None:

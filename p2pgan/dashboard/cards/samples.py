@@ -74,7 +74,7 @@ def _saved(run: WatchedRun, node: str, end: int) -> list[SavedSamples]:
     return [one for one in run.timeline.samples_of(node, end) if run.picture(node, one.iterations)]
 
 
-async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "SampleStrip | None":
+async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> SampleStrip | None:
     """Generates sample images from a checkpoint that the node saved within the first `end` records.
 
     Returns `None` if no such checkpoint is left.
@@ -94,7 +94,7 @@ async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "SampleStrip
     return await run_in_threadpool(_make, run.log.run_toml, paths, iterations) if paths else None
 
 
-def _make(run_toml: Path, paths: list[Path], iterations: float) -> "SampleStrip | None":
+def _make(run_toml: Path, paths: list[Path], iterations: float) -> SampleStrip | None:
     with _GENERATING:
         from p2pgan.results.saved import kept_samples  # PyTorch takes seconds to load
 

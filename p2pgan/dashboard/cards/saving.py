@@ -88,7 +88,7 @@ class Table(Drawing, frozen=True):
     def inches(self) -> float:
         return _LINE_INCHES * (sum(max(map(len, row)) for row in self._wrapped()[1]) + 2)
 
-    def draw(self, figure: "SubFigure") -> None:
+    def draw(self, figure: SubFigure) -> None:
         widths, rows = self._wrapped()
         axes = figure.add_axes((0.01, 0, 0.98, 1))
         axes.set_axis_off()
@@ -142,7 +142,7 @@ class Samples(Drawing, frozen=True):
     def inches(self) -> float:
         return sheets_inches(*self._grid())
 
-    def draw(self, figure: "SubFigure") -> None:
+    def draw(self, figure: SubFigure) -> None:
         draw_sheets(figure, *self._grid())
 
 
@@ -164,7 +164,7 @@ class Classes(Drawing, frozen=True):
     def inches(self) -> float:
         return class_bars_inches(len(self.nodes), self.classes)
 
-    def draw(self, figure: "SubFigure") -> None:
+    def draw(self, figure: SubFigure) -> None:
         class_bars(figure.add_subplot(), self.nodes, self.classes, np.array(self.counts))
 
 

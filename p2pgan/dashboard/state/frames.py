@@ -127,13 +127,13 @@ class Frame:
                 more = np.full(count - len(values), FIGURES[name])
                 self.figures[name] = np.concatenate([values, more])
 
-    def copy(self) -> "Frame":
+    def copy(self) -> Frame:
         other = Frame(self._timeline)
         other.record, other.totals = self.record, dict(self.totals)
         other.figures = {name: values.copy() for name, values in self.figures.items()}
         return other
 
-    def changes(self, before: "Frame") -> dict[int, dict[str, Any]]:
+    def changes(self, before: Frame) -> dict[int, dict[str, Any]]:
         """Returns the values that differ from the earlier snapshot `before`, by node
         index."""
         changed: dict[int, dict[str, Any]] = {}

@@ -88,7 +88,7 @@ class _Key:
     kind: str
 
     @classmethod
-    def of(cls, name: str) -> "_Key":
+    def of(cls, name: str) -> _Key:
         words = [word for word in re.split(r"[_\W]+", name.lower()) if word]
         part = next((word for word in words if word in (*TRAINING, *TESTS)), "")
         return cls(part, "_".join(word for word in words if word != part))
@@ -208,7 +208,9 @@ def scaled_part(
         windows = _levels.agreed([levels])
         if rules.plan and rules.plan.windows.keys() >= windows.keys():
             return replace(part, images=scaled_by_plan(rules, part)[0])
-        is_usual = np.isfinite(ends).all() and all(map(_is_usual, windows, windows.values()))
+        is_usual = np.isfinite(ends).all() and all(
+            map(_is_usual, windows, windows.values(), strict=True)
+        )
         if rules.window == "auto" and not is_usual:
             hint = "name the values of black and white, as in `--set site.window=-3..3`"
             raise error.changed(hint=hint) from None

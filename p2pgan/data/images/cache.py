@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Final, TypeVar
+from typing import IO, Final
 
 import msgspec
 import numpy as np
@@ -36,9 +36,6 @@ _NAME_CHARS: Final = 16
 
 _TAIL: Final = 8 + 32 + len(MAGIC)
 """The size of the trailer after the entries: their length, their SHA-256, and `MAGIC`."""
-
-
-_Record = TypeVar("_Record")
 
 
 class PageEntry(msgspec.Struct, frozen=True, array_like=True):
@@ -72,7 +69,7 @@ class Cache:
     """Each file's entry and the place of its first image."""
 
     @classmethod
-    def opened(cls, path: Path | None, image_bytes: int) -> "Cache":
+    def opened(cls, path: Path | None, image_bytes: int) -> Cache:
         """Opens the cache file at `path`. A missing or damaged file gives an empty cache.
 
         `image_bytes` is the expected size of one image; 0 accepts any size.
@@ -87,7 +84,7 @@ class Cache:
                     raise
         return cls(None, {})
 
-    def __enter__(self) -> "Cache":
+    def __enter__(self) -> Cache:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -152,7 +149,7 @@ class _Source(msgspec.Struct):
     """The names of their files, by folder."""
 
     @classmethod
-    def of(cls, path: Path, files: Iterable[tuple[str, ...]]) -> "_Source":
+    def of(cls, path: Path, files: Iterable[tuple[str, ...]]) -> _Source:
         names = defaultdict(list)
         if (archive := archive_of(path)) is None:
             for inside in files:
@@ -199,7 +196,7 @@ def save(path: Path, record: object) -> None:
         file.write(msgspec.msgpack.encode(record))
 
 
-def load(path: Path | None, kind: type[_Record]) -> _Record | None:
+def load[Record](path: Path | None, kind: type[Record]) -> Record | None:
     """Returns the record that `save` wrote, or `None` if it is missing or damaged."""
     with suppress(OSError, msgspec.DecodeError):
         return None if path is None else msgspec.msgpack.decode(path.read_bytes(), type=kind)

@@ -153,13 +153,13 @@ def frames(rules: Rules, file: IO[bytes]) -> Iterator[Frame]:
             frame = replace(whole, values=whole.values[region], sides=sides, region=region)
             own = (*frame.notes, *notes, *text, *_slice_notes(tags, number, frame))
             yield replace(frame, aspect=_aspect(tags, number), notes=own, patient=patient)
-    except (PassedOverError, UnreadableError, MemoryError):
+    except PassedOverError, UnreadableError, MemoryError:
         raise
     except Exception:  # noqa: BLE001 - pydicom and its decoders raise all kinds for damaged files
         raise UnreadableError("a damaged DICOM file", "") from None
 
 
-def _read(file: Any) -> "Dataset":
+def _read(file: Any) -> Dataset:
     from pydicom import dcmread, uid
 
     tags = dcmread(file, force=True, specific_tags=list(_TAGS))
@@ -170,7 +170,7 @@ def _read(file: Any) -> "Dataset":
     return tags
 
 
-def _check(tags: "Dataset") -> None:
+def _check(tags: Dataset) -> None:
     if not any(keyword in tags for keyword in _PIXELS):
         kind = tags.file_meta.get("MediaStorageSOPClassUID")
         if kind and "Image Storage" in kind.name:
@@ -186,7 +186,7 @@ def _check(tags: "Dataset") -> None:
         raise UnreadableError(f"a file of more than {FRAMES_MAX:,} frames", "")
 
 
-def _about(tags: "Dataset") -> tuple[tuple[str, ...], str]:
+def _about(tags: Dataset) -> tuple[tuple[str, ...], str]:
     """Returns a DICOM file's notes for the user, and its hashed patient id.
 
     Raises `PassedOverError` for screenshots and reports, which may show the patient's name.
@@ -207,7 +207,7 @@ def _about(tags: "Dataset") -> tuple[tuple[str, ...], str]:
     return tuple(notes), prefix + digest if patient else ""
 
 
-def _scan_region(tags: "Dataset") -> tuple[tuple[slice, ...], tuple[str, ...]]:
+def _scan_region(tags: Dataset) -> tuple[tuple[slice, ...], tuple[str, ...]]:
     """Returns the rows and columns to keep of a scan that may show text, and notes for the user."""
     is_ultrasound = str(_value(tags, "SOPClassUID")).removesuffix(".1") in _ULTRASOUND
     if not (is_ultrasound or tags.get("Modality") in _FILMED):
@@ -225,7 +225,7 @@ def _scan_region(tags: "Dataset") -> tuple[tuple[slice, ...], tuple[str, ...]]:
     return (), () if is_clean else ("text",)
 
 
-def _declared_boxes(tags: "Dataset") -> list[list[int]]:
+def _declared_boxes(tags: Dataset) -> list[list[int]]:
     """Returns the first and last pixels of a file's ultrasound images, or else of its shutter.
 
     Other ultrasound regions hold spectra, traces and scales.
@@ -241,7 +241,7 @@ def _declared_boxes(tags: "Dataset") -> list[list[int]]:
     return [[one.get(end) for end in _REGION] for one in images]
 
 
-def _slice_notes(tags: "Dataset", number: int, frame: Frame) -> list[str]:
+def _slice_notes(tags: Dataset, number: int, frame: Frame) -> list[str]:
     """Returns the plane of a tomographic slice, and `blank` if it shows nothing."""
     if tags.get("Modality") not in _SLICED:
         return []
@@ -253,14 +253,14 @@ def _slice_notes(tags: "Dataset", number: int, frame: Frame) -> list[str]:
     return notes
 
 
-def _value(tags: "Dataset", keyword: str) -> Any:
+def _value(tags: Dataset, keyword: str) -> Any:
     """Returns an optional tag, or `None` if it is missing or malformed."""
     with suppress(ValueError, TypeError):
         return tags.get(keyword)
     return None
 
 
-def _aspect(tags: "Dataset", number: int) -> float:
+def _aspect(tags: Dataset, number: int) -> float:
     measures = _of_frame(tags, number, "PixelMeasuresSequence")
     for keyword in _SPACINGS:
         with suppress(ValueError, TypeError, ZeroDivisionError):
@@ -269,7 +269,7 @@ def _aspect(tags: "Dataset", number: int) -> float:
     return 1
 
 
-def _looked_up(values: Values, table: "Dataset") -> tuple[Values, int]:
+def _looked_up(values: Values, table: Dataset) -> tuple[Values, int]:
     """Applies a DICOM lookup table; returns the mapped values and the value that stands for white.
 
     Devices often declare a wrong bit depth, so it is checked against the table's entries.
@@ -284,11 +284,11 @@ def _looked_up(values: Values, table: "Dataset") -> tuple[Values, int]:
     return entries[places], 2 ** (bits if 0 <= bits - used < 2 else used) - 1
 
 
-def _frame_count(tags: "Dataset") -> int:
+def _frame_count(tags: Dataset) -> int:
     return max(1, int(tags.get("NumberOfFrames") or 1))
 
 
-def _stored(tags: "Dataset") -> Iterator[Values]:
+def _stored(tags: Dataset) -> Iterator[Values]:
     """Yields the raw pixel array of each frame of a DICOM file, with YBR color converted to RGB."""
     from pydicom import uid
     from pydicom.pixels import get_decoder, pixel_array
@@ -310,7 +310,7 @@ def _stored(tags: "Dataset") -> Iterator[Values]:
         yield pixel_array(tags, index=number)
 
 
-def _frames(rules: Rules, tags: "Dataset") -> Iterator[Frame]:
+def _frames(rules: Rules, tags: Dataset) -> Iterator[Frame]:
     from pydicom.pixels import apply_color_lut
 
     is_negative = tags.PhotometricInterpretation == "MONOCHROME1"
@@ -335,9 +335,7 @@ def _frames(rules: Rules, tags: "Dataset") -> Iterator[Frame]:
         yield Frame(rounded_to_bytes(1 - shown if is_negative else shown))
 
 
-def _deep_frame(
-    rules: Rules, stored: Values, values: Values, tags: "Dataset", number: int
-) -> Frame:
+def _deep_frame(rules: Rules, stored: Values, values: Values, tags: Dataset, number: int) -> Frame:
     """Returns a gray frame of more than 8 bits; `values` are its pixels in physical units.
 
     Hounsfield units mean the same in every file, so CT takes the data set's window. Other
@@ -367,7 +365,7 @@ def _deep_frame(
     return leveled_frame(rules, values, levels, is_negative=is_negative)
 
 
-def _declared(tags: "Dataset") -> Window | None:
+def _declared(tags: Dataset) -> Window | None:
     """Returns the ends of a file's first window, if it names one."""
     with suppress(ValueError):
         center, width = _first(tags, "WindowCenter"), _first(tags, "WindowWidth")
@@ -376,7 +374,7 @@ def _declared(tags: "Dataset") -> Window | None:
     return None
 
 
-def _of_frame(tags: "Dataset", number: int, sequence: str) -> Any:
+def _of_frame(tags: Dataset, number: int, sequence: str) -> Any:
     """Returns the DICOM tags that apply to the frame `number`.
 
     Enhanced multi-frame files keep them in the nested `sequence`, per frame or shared. For other
@@ -388,7 +386,7 @@ def _of_frame(tags: "Dataset", number: int, sequence: str) -> Any:
     return next((group.get(sequence)[0] for group in groups if group.get(sequence)), tags)
 
 
-def _rescaled(stored: Values, tags: "Dataset", number: int) -> Values:
+def _rescaled(stored: Values, tags: Dataset, number: int) -> Values:
     """Converts the raw pixels of the frame `number` to physical units, such as Hounsfield units.
 
     Returns the same array object, `stored`, if the file defines no conversion.
@@ -400,7 +398,7 @@ def _rescaled(stored: Values, tags: "Dataset", number: int) -> Values:
     return stored if (slope, intercept) == (1, 0) else stored.astype(np.float32) * slope + intercept
 
 
-def _windowed(values: Values, tags: "Dataset") -> Values | None:
+def _windowed(values: Values, tags: Dataset) -> Values | None:
     """Applies the file's display contrast (its first DICOM window or VOI lookup table).
 
     In the result, 0 is black and 1 is white. Returns `None` if the file defines neither.
@@ -420,7 +418,7 @@ def _windowed(values: Values, tags: "Dataset") -> Values | None:
     return (apart + 0.5) / (width - 1) + 0.5
 
 
-def _first(tags: "Dataset", keyword: str) -> float | None:
+def _first(tags: Dataset, keyword: str) -> float | None:
     value = tags.get(keyword)
     if isinstance(value, MutableSequence):
         value = value[0]

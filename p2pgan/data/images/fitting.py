@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -127,7 +127,7 @@ class FittedImages:
     mask_marks: frozenset[str] = frozenset()
     """What the masks held, as the marks of `mask_survey.py`."""
 
-    def without(self, skipped: Mapping[str, Sequence[int]]) -> "FittedImages":
+    def without(self, skipped: Mapping[str, Sequence[int]]) -> FittedImages:
         """Removes the images at some places, given by kind, and counts them. It reuses `pixels`."""
         if not (gone := {place for places in skipped.values() for place in places}):
             return self
@@ -466,13 +466,11 @@ def _write(cache: Path | None, rows: _Rows, say: Say) -> None:
             say(f"cannot cache the images, so the next start reads them again: {error}")
 
 
-_Item = TypeVar("_Item")
-
 SHOWN_MAX: Final = 10
 """The number of skipped images of one kind that are kept to be shown."""
 
 
-def evenly_spaced(items: Sequence[_Item], most: int) -> list[_Item]:
+def evenly_spaced[Item](items: Sequence[Item], most: int) -> list[Item]:
     """Returns up to `most` evenly spaced items."""
     count = min(len(items), most)
     return [items[number * len(items) // count] for number in range(count)]

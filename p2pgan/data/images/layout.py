@@ -59,7 +59,7 @@ class _Folder:
     own: int = 0
     """The number of images that lie directly in it."""
     total: int = 0
-    below: dict[str, "_Folder"] = field(default_factory=dict)
+    below: dict[str, _Folder] = field(default_factory=dict)
 
     @cached_property
     def branches(self) -> set[str]:

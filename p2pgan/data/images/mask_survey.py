@@ -77,7 +77,7 @@ class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The values of its flat regions, each with its number of pixels."""
     is_packed: bool = False
 
-    def without(self, others: Collection[int], meant: Collection[int]) -> "_Facts":
+    def without(self, others: Collection[int], meant: Collection[int]) -> _Facts:
         """Returns the facts about its labels, which are `meant` if any are, and not `others`.
 
         Here 0 counts as a value too, unless it is one of the `others`.

@@ -38,7 +38,7 @@ def is_mask(read: Callable[[], bytes]) -> bool:
     """
     try:
         return _has_labels(_opened(read())[0])
-    except (OSError, UnreadableError):  # decoding it reports the damage
+    except OSError, UnreadableError:  # decoding it reports the damage
         return False
 
 
@@ -118,7 +118,7 @@ def _opened(
 ) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
     try:
         return _volume(gzip.decompress(content) if content[0] == 0x1F else content, like)
-    except (MemoryError, UnreadableError):
+    except MemoryError, UnreadableError:
         raise
     except Exception:  # noqa: BLE001 - nibabel raises many kinds for damaged files
         raise UnreadableError("a damaged NIfTI file", "") from None

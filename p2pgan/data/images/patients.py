@@ -45,7 +45,7 @@ class Groups(NamedTuple):
     is_divided: bool = False
     """Whether the split ignores the groups, because nearly all images are in one."""
 
-    def without(self, places: Collection[int]) -> "Groups":
+    def without(self, places: Collection[int]) -> Groups:
         kept = [place for place in range(len(self.names)) if place not in places]
         names, sources = ([values[n] for n in kept] for values in (self.names, self.sources))
         return self._replace(names=names, sources=sources)

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -140,14 +140,13 @@ def room_for(shape: tuple[int, ...], folder: Path | None = None) -> ImagesU8:
 PROGRESS_S: Final = 10.0
 """Interval between progress lines."""
 
-_Item = TypeVar("_Item")
 
 PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
 
 
-def with_progress(
-    items: Iterable[_Item], total: int, verb: str, say: Say = unheard
-) -> Iterator[_Item]:
+def with_progress[Item](
+    items: Iterable[Item], total: int, verb: str, say: Say = unheard
+) -> Iterator[Item]:
     """Yields the items, and reports their count to `PROGRESS`, or else to `say`."""
     say = PROGRESS.get() or say
     begun = reported = time.monotonic()

@@ -308,7 +308,7 @@ class Survey(NamedTuple):
     mask_marks: frozenset[str] = frozenset()
     """What their masks hold, as the marks of `mask_survey.py`."""
 
-    def _in_form_of(self, other: "Survey") -> "Survey":
+    def _in_form_of(self, other: Survey) -> Survey:
         return self._replace(shape=other.shape, aspect=other.aspect, units=other.units)
 
 

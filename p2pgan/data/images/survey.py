@@ -161,7 +161,7 @@ class Findings:
     color_shares: list[tuple[int, float]] = field(default_factory=list)
     """The number of files of each site, and the share of them with color."""
 
-    def __add__(self, other: "Findings") -> "Findings":
+    def __add__(self, other: Findings) -> Findings:
         return Findings(
             self.sizes + other.sizes,
             self.colored + other.colored,
@@ -188,7 +188,7 @@ class Findings:
     def color_share(self) -> float:
         return self.colored / max(1, self.sizes.total())
 
-    def as_site(self) -> "Findings":
+    def as_site(self) -> Findings:
         """Returns these findings as those of one whole site."""
         return replace(self, color_shares=[(self.sizes.total(), self.color_share)])
 

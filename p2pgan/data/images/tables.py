@@ -51,7 +51,7 @@ class Table:
     is_found: bool = False
     """Whether only its content, and neither its name nor a setting, says that it has labels."""
 
-    def __add__(self, other: "Table") -> "Table":
+    def __add__(self, other: Table) -> Table:
         return replace(
             self,
             files=self.files + other.files,
@@ -151,7 +151,7 @@ class TableReader:
             yield from ((inside[:depth], word[:3]) for word in split_words(Path(inside[-1]).name))
             yield inside[:depth], ""
 
-    def _names_in(self, folder: Inside, split: str) -> "_Names":
+    def _names_in(self, folder: Inside, split: str) -> _Names:
         if (folder, split) not in self._names:
             files = [file for file in self._files if file.inside[: len(folder)] == folder]
             if split:
@@ -172,7 +172,7 @@ class TableReader:
         return [Row(0, ["file"]), *(Row(n, [line]) for n, line in lines)]
 
 
-def _matched(rules: Rules, rows: list[Row], names: "_Names", inside: Inside, at: str) -> Table:
+def _matched(rules: Rules, rows: list[Row], names: _Names, inside: Inside, at: str) -> Table:
     """Finds the header of some rows, and the images that they name."""
     width = max((len(row.cells) for row in rows), default=0)
     header, rows = _header(rules, rows, width, names, at)
@@ -200,7 +200,7 @@ def _json_rows(rules: Rules, text: str, at: str) -> list[Row] | None:
                 return [Row(1, cells) for cells in rows]
         elif rules.labels is None:
             return None
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         pass
     expected = '`{"labels": [["NAME", CLASS], …]}` with one class for each image'
     raise DataError(expected=expected, got="a file with another structure", at=at)

@@ -89,7 +89,7 @@ def frames(rules: Rules, file: IO[bytes]) -> list[Frame] | None:
             problem = _HAS_ASIDE if len(scans) < len(stacks) else problem
             stacks = scans if problem or any(map(_is_scientific, scans)) else []
             return [frame for one in stacks for frame in _frames(rules, one, file)] or None
-    except (UnreadableError, MemoryError):
+    except UnreadableError, MemoryError:
         raise
     except Exception as error:  # noqa: BLE001 - tifffile raises many kinds for damaged files
         if not stacks or (not problem and stacks[0].keyframe.photometric == _RGB):
@@ -215,7 +215,7 @@ def _decoded(stack: Any, file: IO[bytes]) -> Values:
     """Decodes a stack. Pillow has decoders, such as LZW, that tifffile lacks on its own."""
     try:
         return np.asarray(stack.asarray(maxworkers=1))
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         page = stack.keyframe
         is_rgb = page.axes == "YXS" and stack.dtype == np.uint8
         if is_rgb or (page.samplesperpixel == 1 and stack.dtype.name in _PLAIN_TYPES):

@@ -184,7 +184,7 @@ class ImageTree:
     pairs: Mapping[tuple[str, ...], tuple[ImageEntry, ...]] = field(default_factory=dict)
     """The masks of each image by its path, in a run that reads them."""
 
-    def with_rules(self, **changes: Any) -> "ImageTree":
+    def with_rules(self, **changes: Any) -> ImageTree:
         """Returns this listing, to be read by other `rules` from here on."""
         return replace(self, rules=self.rules._replace(**changes))
 
@@ -336,7 +336,7 @@ def _matches(inside: tuple[str, ...], pattern: str) -> bool:
     if "/" not in pattern:
         return any(fnmatchcase(name, pattern) for name in names)
     parts = pattern.removeprefix(".").removeprefix("/").split("/")
-    return len(parts) <= len(names) and all(map(fnmatchcase, names, parts))
+    return len(parts) <= len(names) and all(map(fnmatchcase, names, parts, strict=False))
 
 
 def _is_mask(rules: Rules, file: ImageEntry, read: Callable[[], bytes]) -> bool:

@@ -162,7 +162,7 @@ class Critic:
         """Returns the images, whose gradient from the other losses gets the critic's added."""
         chosen = images_BCHW.detach()[glance.places_B].float().requires_grad_()
         found = self._tokens(chosen, glance.uniforms_B3)
-        tokens = [*map(Transport.whitened, self._transports, found)]
+        tokens = [*map(Transport.whitened, self._transports, found, strict=True)]
         sighting = Sighting([one.detach() for one in tokens], glance.classes_B)
         pairs = zip(self._transports, sighting.tokens, strict=True)
         misses = [transport.gradient(one, glance.classes_B) for transport, one in pairs]

@@ -112,7 +112,7 @@ class Descent:
                 _BLURRED_DECAY * tensor if name == "sketch" else gradient
                 for name, tensor, gradient in zip(names, tensors[own], gradients[own], strict=True)
             ]
-            wanted = [*map(decay.gradient, names, wanted)] if decay else wanted
+            wanted = [*map(decay.gradient, names, wanted, strict=True)] if decay else wanted
             torch._foreach_zero_(changes)
             step_all(self._optimizers[own], wanted, rates[own], self.steps)
             if decay:

@@ -51,7 +51,7 @@ class Summary(NamedTuple):
     size: float
 
     @classmethod
-    def of(cls, descriptions_MD: Tensor, size: float) -> "Summary":
+    def of(cls, descriptions_MD: Tensor, size: float) -> Summary:
         """Summarizes some descriptions of a class that has `size` images."""
         return cls(descriptions_MD.mean(0), descriptions_MD.T.cov(correction=0), size)
 

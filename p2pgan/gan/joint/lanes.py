@@ -7,7 +7,7 @@ many cores busy.
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import torch
 from torch import Tensor
@@ -16,8 +16,6 @@ from p2pgan.gan.joint.critic import Sighting
 
 LANES_MAX: Final = 2
 """With each further lane, a step would use older gradients."""
-
-_T = TypeVar("_T")
 
 
 class Gradients(NamedTuple):
@@ -36,7 +34,7 @@ class Lanes(NamedTuple):
     pool: ThreadPoolExecutor | None
     """The threads of all lanes but the first, which is the caller's."""
 
-    def run(self, jobs: Sequence[Callable[[], _T]]) -> list[_T]:
+    def run[T](self, jobs: Sequence[Callable[[], T]]) -> list[T]:
         """Returns the results of the `jobs`, in their order."""
         if self.pool is None:
             return [job() for job in jobs]

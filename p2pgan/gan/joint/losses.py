@@ -65,7 +65,7 @@ class Look(NamedTuple):
         images: Tensor,
         descriptions: Tensor,
         whitened: Sequence[Tensor],
-    ) -> "Look":
+    ) -> Look:
         """Takes the statistics of images, which have these descriptions and whitened features."""
         plain = standardized(images, generator.tone(descriptions))
         maps = [one.float() for one in whitened]
@@ -80,7 +80,7 @@ class Look(NamedTuple):
             _spectrum(opponent(generator, images)),
         )
 
-    def paired(self, count: int) -> "Look":
+    def paired(self, count: int) -> Look:
         """Returns a copy that has the layouts and spreads of only the first `count` images."""
         return self._replace(
             layouts=[one[:count] for one in self.layouts],
@@ -96,7 +96,7 @@ def distances(wanted: Look, made: Look, scales: Sequence[float]) -> dict[str, Te
     stages = _STAGES / len(wanted.spreads)
     triples = zip(wanted.layouts, made.layouts, scales, strict=True)
     thumbnail, *quarters = ((a - b).norm(dim=1).mean() / scale for a, b, scale in triples)
-    spreads = map(functional.l1_loss, made.spreads, wanted.spreads)
+    spreads = map(functional.l1_loss, made.spreads, wanted.spreads, strict=True)
     return {
         "layout": thumbnail + stages * torch.stack(quarters).sum(),
         "spread": stages * torch.stack([*spreads]).sum(),
@@ -116,7 +116,7 @@ def feature_distances(
     """
     count, stages = len(real[0]), []
     for wanted, made in zip(map(_centered, real), map(_centered, fake), strict=True):
-        stages.append(torch.stack([*map(_products, wanted, made)]))
+        stages.append(torch.stack([*map(_products, wanted, made, strict=True)]))
     of_means, of_offsets = torch.stack(stages, 2)
     both = torch.stack([of_means + of_offsets, of_means], 1).diagonal(0, -2, -1)
     of_real, of_fake, between = both[..., :paired]

@@ -51,7 +51,7 @@ def segmented(judge: nn.Module, real: Sight, masks_BHW: Tensor) -> tuple[Tensor,
     wanted = _views(_one_hot(masks_BHW, logits[0].shape[1]), real)
     pairs = zip(wanted, map(_likeliest, logits), strict=True)
     filled = [known + (1 - known.sum(1, keepdim=True)) * guess for known, guess in pairs]
-    return torch.stack([*map(overlap_loss, logits, wanted)]).sum(), filled
+    return torch.stack([*map(overlap_loss, logits, wanted, strict=True)]).sum(), filled
 
 
 def generated_views(logits: Tensor, fake: Sight) -> Sequence[Tensor]:

@@ -81,7 +81,7 @@ class Blender(NamedTuple):
     """The images' weights in the cluster's mean, and then in one standard score of each axis."""
 
     @classmethod
-    def of(cls, descriptions_MD: Tensor, patients: np.ndarray) -> "Blender":
+    def of(cls, descriptions_MD: Tensor, patients: np.ndarray) -> Blender:
         """Fits the images of a cluster, in which all patients count alike."""
         owners_M = torch.from_numpy(np.unique(patients, return_inverse=True)[1])
         means_PM = functional.normalize(functional.one_hot(owners_M).T.float(), p=1)
@@ -193,7 +193,7 @@ def _summed(weights: Tensor, rows: Tensor) -> Tensor:
 def _each(function: Callable[..., Tensor], *looks: Look) -> Look:
     """Applies a function to the corresponding tensors of some looks."""
     return Look._make(
-        [*map(function, *fields)] if isinstance(fields[0], list) else function(*fields)
+        [*map(function, *fields, strict=True)] if isinstance(fields[0], list) else function(*fields)
         for fields in zip(*looks, strict=True)
     )
 

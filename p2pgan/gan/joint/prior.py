@@ -200,7 +200,7 @@ class Clusters:
         chances: np.ndarray,
         least: int,
         generator: JointGenerator | None = None,
-    ) -> "Clusters":
+    ) -> Clusters:
         """Clusters descriptions by class, with at least `least` patients in each cluster.
 
         `chances` says how often training draws each of the descriptions. The `generator` tells

@@ -69,7 +69,7 @@ class SiteTable(NamedTuple):
     sizes_KS1: Tensor
 
     @classmethod
-    def of(cls, vector_V: Tensor, shape: tuple[int, ...]) -> "SiteTable":
+    def of(cls, vector_V: Tensor, shape: tuple[int, ...]) -> SiteTable:
         """Finds the table in the flat weights of a generator whose `sizes` have this shape."""
         counts = [1, *[shape[1]] * 3, math.prod(shape)]
         age, clocks_S, editions_S, presence_S, sizes = vector_V[-sum(counts) :].split_with_sizes(
@@ -86,13 +86,13 @@ class SiteTable(NamedTuple):
     def label_shares_SL(self) -> Tensor:
         return self.sizes_KS1[0, :, 1:]
 
-    def on_cpu(self) -> "SiteTable":
+    def on_cpu(self) -> SiteTable:
         """Returns this table, or a copy of it if it is on a GPU, for which each read would wait."""
         if self.age.is_cpu:
             return self
         return SiteTable.of(torch.cat([one.flatten() for one in self]).cpu(), self.sizes_KS1.shape)
 
-    def assign(self, other: "SiteTable") -> None:
+    def assign(self, other: SiteTable) -> None:
         """Takes all values of a table on any device."""
         for own, values in zip(self, other, strict=True):
             own.copy_(to_device(values, own.device))
@@ -124,13 +124,13 @@ class SiteTable(NamedTuple):
         self.clocks_S.mul_(factors_S * self.presence_S).clamp_(0, VALUE_MAX)
         self.age.clamp_(max=VALUE_MAX)
 
-    def restored(self) -> "SiteTable":
+    def restored(self) -> SiteTable:
         """Returns a restored copy."""
         copy = SiteTable(*(tensor.nan_to_num(0, 0, 0) for tensor in self))
         copy.restore()
         return copy
 
-    def credible(self, known: "SiteTable") -> "SiteTable":
+    def credible(self, known: SiteTable) -> SiteTable:
         """Returns a copy of a peer's site table, cut to what a site that holds `known` can believe.
 
         A peer mends its rows after every merge, so they are whole or empty. Any other row is
@@ -143,7 +143,7 @@ class SiteTable(NamedTuple):
         copy.editions_S.copy_(copy.editions_S.minimum(most_S) * is_sound_S)
         return copy
 
-    def untrained(self) -> "SiteTable":
+    def untrained(self) -> SiteTable:
         """Returns a table that tells of the same sites, but of no more than their first step."""
         return self._replace(clocks_S=self.clocks_S.clamp(max=1 / AGE_UNIT))
 
@@ -162,7 +162,7 @@ class SiteTable(NamedTuple):
         return [slot for slot, clock in clocks.items() if round(clock) < needed(slot)]
 
     def take_newer(
-        self, other: "SiteTable", own: int | None = None, *, is_resumed: bool = False
+        self, other: SiteTable, own: int | None = None, *, is_resumed: bool = False
     ) -> None:
         """Copies the rows of which the restored site table `other` has a later edition or clock.
 
@@ -176,7 +176,7 @@ class SiteTable(NamedTuple):
             is_newer_S[own] = False
         copy_slots(self.by_slot(), other.by_slot(), is_newer_S)
 
-    def put_rows(self, other: "SiteTable", is_wanted_S: Tensor) -> None:
+    def put_rows(self, other: SiteTable, is_wanted_S: Tensor) -> None:
         """Replaces the wanted rows by those of `other`, and empties the rest. The age stays."""
         for mine_S, others_S in zip(self[1:-1], other[1:-1], strict=True):
             mine_S.copy_(others_S * is_wanted_S)

@@ -420,7 +420,7 @@ class JointTask:
                 if examples.recipe.judges_masks:
                     views = real_views, masks.generated_views(logits, sights[1])
                     show = partial(masks.with_masks, self.generator, orientation=drawn.orientation)
-                    features = [*map(show, features, views)]
+                    features = [*map(show, features, views, strict=True)]
             seen = zip((real, fake), features, strict=True)
             loss_d, losses["fooling"] = judged(self.generator, judge, self.loss, *seen)
             if drawn.masks_BHW is not None:

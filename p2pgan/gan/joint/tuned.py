@@ -6,15 +6,13 @@ few images, building the constants would take a third of the decoder's time.
 
 from collections.abc import Callable, Hashable, Iterator
 from functools import lru_cache, partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import torch
 from torch import Tensor
 from torch.nn import functional
 
 from p2pgan.gan.joint.networks import JointGenerator
-
-_T = TypeVar("_T")
 
 
 class TunedGenerator(JointGenerator):
@@ -24,12 +22,12 @@ class TunedGenerator(JointGenerator):
         vars(self).update(vars(generator))
         self._constants = _constants_of(self.channels, self.side, self.classes)
 
-    def _kept(self, name: Hashable, like: Tensor, build: Callable[[], _T]) -> _T:
+    def _kept[T](self, name: Hashable, like: Tensor, build: Callable[[], T]) -> T:
         key = name, like.device, like.dtype
         if key not in self._constants:
             with torch.inference_mode(False):
                 self._constants[key] = build()
-        return cast(_T, self._constants[key])
+        return cast(T, self._constants[key])
 
     def in_pieces(
         self, latents: Tensor, at_once: int, *, with_masks: bool = False

@@ -318,7 +318,7 @@ class _Restorer:
             return self._lose(old, kind, name)
         try:
             return self._object(old, kind, state, name)
-        except (AttributeError, LookupError, TypeError, ValueError):  # another kind of object
+        except AttributeError, LookupError, TypeError, ValueError:  # another kind of object
             return self._lose(old, kind, name)
 
     def _numbers(self, old: Any, kind: str, state: Any) -> Any:

@@ -12,7 +12,7 @@ from collections import Counter, deque
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from types import CellType, FunctionType
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 import torch
@@ -22,10 +22,8 @@ from torch.optim import Optimizer
 from p2pgan.gan.modules.contents import HOOKS, lazy_buffers, reachable
 from p2pgan.gan.modules.state import CPU, seeded
 
-Module = TypeVar("Module", bound=nn.Module)
 
-
-def copy_of(task: Module) -> Module:
+def copy_of[Module: nn.Module](task: Module) -> Module:
     """Returns a deep copy whose hooks and closures refer to the copy."""
     parts = [*reachable(task, set())]
     functions = [one for one in parts if isinstance(one, FunctionType)]
@@ -70,7 +68,11 @@ def _twin(value: Any, memo: dict[int, Any]) -> Any:
     if not isinstance(value, tuple):
         return value
     items = [_twin(item, memo) for item in value]
-    return value if all(map(operator.is_, items, value)) else tuple.__new__(type(value), items)
+    return (
+        value
+        if all(map(operator.is_, items, value, strict=True))
+        else tuple.__new__(type(value), items)
+    )
 
 
 def _replace_functions(holder: Any, memo: dict[int, Any]) -> None:
@@ -137,7 +139,7 @@ class _Stepper:
         return type(self._optimiser).step(self._optimiser, *args, **kwargs)
 
 
-def in_training(module: Module) -> Module:
+def in_training[Module: nn.Module](module: Module) -> Module:
     """Puts a module into training mode, and returns it.
 
     If it was already training, submodules that the user put into evaluation mode stay in that

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 import torch
 from torch import Tensor, nn
@@ -26,7 +26,6 @@ INTEGER_MAX: Final = 2**20
 PRECISION: Final = 4 * torch.finfo(torch.float32).eps
 """The relative error that averaging equal values in float32 may cause."""
 
-Module = TypeVar("Module", bound=nn.Module)
 
 CPU: Final = torch.device("cpu")
 
@@ -181,10 +180,12 @@ def tensors_of(module: nn.Module, entries: Sequence[Entry]) -> list[Tensor]:
 
 def values_of(module: nn.Module, entries: Sequence[Entry]) -> list[Tensor]:
     """Like `tensors_of`, but converts each tensor to the form stored in a node's flat weights."""
-    return list(map(Entry.for_vector, entries, tensors_of(module, entries)))
+    return list(map(Entry.for_vector, entries, tensors_of(module, entries), strict=True))
 
 
-def copied(module: Module, replaced: Mapping[Tensor, Tensor] | None = None) -> Module:
+def copied[Module: nn.Module](
+    module: Module, replaced: Mapping[Tensor, Tensor] | None = None
+) -> Module:
     """Returns a deep copy of a module, with the tensors in `replaced` substituted.
 
     Weights that a hook has computed (spectral and weight norm) are copied without their history,

@@ -183,7 +183,7 @@ def values_in(task: Task, entries: Sequence[Entry], place: str) -> list[Tensor]:
                 at=place,
                 hint="name it in `local`, so that each node keeps its own",
             )
-    return list(map(Entry.for_vector, entries, tensors))
+    return list(map(Entry.for_vector, entries, tensors, strict=True))
 
 
 def put(task: Task, entries: Sequence[Entry], values: Sequence[Tensor]) -> None:
@@ -331,7 +331,7 @@ class TaskNetwork(Network):
         values = values_in(layer.task, layer.entries, layer.place)
         return torch.cat([one.flatten() for one in values])
 
-    def started(self, rng: np.random.Generator) -> "TaskNetwork":
+    def started(self, rng: np.random.Generator) -> TaskNetwork:
         """Returns the network with the task that a run starts from, given its random stream."""
         (layer,), seed = self.layers, int(rng.integers(2**63))
         if seed == self._seed:

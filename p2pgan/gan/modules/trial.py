@@ -432,13 +432,13 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
         raise ConfigError(message=message, at=place, hint=hint)
     is_random, is_coupled = _draws_and_couples(layer, x[0])
     looped = _results(layer, x)
-    is_stateful = not all(map(torch.equal, _of_two(layer), looped))
+    is_stateful = not all(map(torch.equal, _of_two(layer), looped, strict=False))
     traits = ModuleTraits(is_random=is_random, couples_samples=is_coupled or is_stateful)
     batched = replace(layer, traits=replace(traits, is_batched=True), chain=chain_of(module, x[0]))
     # vmap warns of functions that it loops over itself.
     with suppress(ConfigError, RuntimeError), warnings.catch_warnings(action="error"):
         results = _results(batched, x)
-        if is_random or all(map(_is_near, results, looped)):
+        if is_random or all(map(_is_near, results, looped, strict=False)):
             return batched
     return replace(layer, traits=traits)
 

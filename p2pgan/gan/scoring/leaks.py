@@ -112,7 +112,7 @@ class FoundCopies(Copies):
     @classmethod
     def among(
         cls, samples_K: Tensor, real_N: Tensor, training: int, alarm: float, *, has_exact: bool
-    ) -> "FoundCopies":
+    ) -> FoundCopies:
         """Judges the ratios of samples by those of real images, one for each patient.
 
         `alarm` is the probability of a false alarm for each of the two counts. Near-exact copies
@@ -155,7 +155,7 @@ class Estimate(NamedTuple):
     high: float
 
     @classmethod
-    def of_share(cls, hits: int, count: int) -> "Estimate":
+    def of_share(cls, hits: int, count: int) -> Estimate:
         """Returns the proportion `hits / count` with its Wilson interval."""
         share, widened = hits / count, count + _Z**2
         middle = (hits + _Z**2 / 2) / widened
@@ -180,7 +180,7 @@ class Attack(NamedTuple):
     """The probability that blind guessing does as well by the AUC, or by the hits."""
 
     @classmethod
-    def of(cls, members_K: Tensor, controls_M: Tensor, sites: int = 1) -> "Attack":
+    def of(cls, members_K: Tensor, controls_M: Tensor, sites: int = 1) -> Attack:
         """Measures how well an attack's scores separate training images from held-out ones.
 
         `members_K` holds the scores of training images, and `controls_M` those of held-out images,
@@ -209,7 +209,7 @@ class Attack(NamedTuple):
         """Whether the attack identifies training images significantly better than chance."""
         return self.chance < FALSE_ALARM
 
-    def outcome(self, planted: "Attack | None") -> Literal["leak", "no leak found", "inconclusive"]:
+    def outcome(self, planted: Attack | None) -> Literal["leak", "no leak found", "inconclusive"]:
         """Returns "leak" if this attack succeeds, and otherwise whether its failure means anything.
 
         `planted` is the same attack on a deliberately leaky control. The verdict is "no leak found"
@@ -300,7 +300,7 @@ class MembershipPower:
     """The further patients of each kind with which it would notice `AUC_WANTED` as often."""
 
     @classmethod
-    def of(cls, members: int, controls: int, alarm: float) -> "MembershipPower":
+    def of(cls, members: int, controls: int, alarm: float) -> MembershipPower:
         aucs = (percent / 100 for percent in range(51, 100))
         least = next((auc for auc in aucs if _is_visible(auc, members, controls, alarm)), 1.0)
         each = 0
@@ -334,7 +334,7 @@ class CopyPower:
     """About how many further patients would bring all of these down to `LEAK_MAX`, if any would."""
 
     @classmethod
-    def of(cls, planted: Mapping[str, Tensor], rule: FoundCopies, alarm: float) -> "CopyPower":
+    def of(cls, planted: Mapping[str, Tensor], rule: FoundCopies, alarm: float) -> CopyPower:
         """Judges the ratios of planted copies by the `rule` that has judged the samples."""
 
         def suffice(more: int) -> bool:

@@ -65,7 +65,7 @@ class Copies:
     """The ratio below which 1 % of those test images lie."""
 
     @staticmethod
-    def by_ratios(generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
+    def by_ratios(generated_K: Tensor, tests_M: Tensor, training: int) -> Copies:
         """Counts the near ones by the ratios of a `Search`. Duplicate test images do not count."""
         held_out = tests_M[~are_duplicates(tests_M)]
         threshold = DUPLICATE_MAX
@@ -119,7 +119,7 @@ class Manifold:
     """Each vector's squared distance to its k-th nearest neighbor, plus a rounding tolerance."""
 
     @classmethod
-    def of(cls, vectors_MF: Tensor) -> "Manifold":
+    def of(cls, vectors_MF: Tensor) -> Manifold:
         """Builds a ball around each vector that reaches its `NEIGHBORS`-th nearest neighbor.
 
         If there are too few vectors for that, each ball reaches the farthest one.
@@ -276,7 +276,7 @@ class Quality:
     """Share of the images in each class, by the scorer."""
 
     @classmethod
-    def of_numbers(cls, numbers: Sequence[float]) -> "Quality":
+    def of_numbers(cls, numbers: Sequence[float]) -> Quality:
         """Rebuilds a `Quality` from the result of `numbers`."""
         figures = dict(zip(_FIGURES, numbers, strict=False))
         counts = {name: int(figures.pop(name)) for name in _COUNTS}

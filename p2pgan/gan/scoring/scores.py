@@ -114,7 +114,7 @@ class Reference:
     """The privacy noise in the mean and the covariance, or `None` if they are exact."""
 
     @classmethod
-    def of(cls, features_KF: Tensor) -> "Reference":
+    def of(cls, features_KF: Tensor) -> Reference:
         """Computes the statistics from the features of at least 2 real images."""
         _check_samples(len(features_KF))
         return cls(*_statistics(features_KF), samples=len(features_KF))
@@ -303,7 +303,7 @@ class _Factors(NamedTuple):
     r_RF: Tensor
 
     @classmethod
-    def of(cls, features_KF: Tensor) -> "_Factors":
+    def of(cls, features_KF: Tensor) -> _Factors:
         mean_F = features_KF.mean(0)
         centered_KF = features_KF - mean_F
         q_KR, r_RF = torch.linalg.qr(centered_KF / math.sqrt(len(features_KF) - 1))
@@ -329,7 +329,7 @@ class KnownReference(Reference):
     origins: Origins
 
     @classmethod
-    def with_origins(cls, features_MF: Tensor, origins: Origins) -> "KnownReference":
+    def with_origins(cls, features_MF: Tensor, origins: Origins) -> KnownReference:
         plain = Reference.of(features_MF)
         moments = plain.mean_F, plain.covariance_FF, plain.samples
         return cls(*moments, features_MF=features_MF, origins=origins)

@@ -72,11 +72,11 @@ class Sums:
     """The variance of the noise on the diagonal of `products_FF`, in units of `NOISE_UNIT`."""
 
     @classmethod
-    def of(cls, features_KF: Tensor) -> "Sums":
+    def of(cls, features_KF: Tensor) -> Sums:
         features = features_KF.double()
         return cls(len(features), features.sum(0), features.mT @ features)
 
-    def __add__(self, other: "Sums") -> "Sums":
+    def __add__(self, other: Sums) -> Sums:
         products_FF = self.products_FF + other.products_FF
         return Sums(
             self.count + other.count,
@@ -128,7 +128,7 @@ class Sums:
         return steps_P.astype(np.int64).astype(WORD).tobytes()
 
     @classmethod
-    def decode(cls, data: bytes) -> "Sums":
+    def decode(cls, data: bytes) -> Sums:
         """Decodes the output of `encode`, or the elementwise sum (mod 2⁶⁴) of several outputs."""
         values_P = torch.from_numpy(np.frombuffer(data, "<i8").astype(np.float64) * STEP)
         features = features_of(len(data))

@@ -55,7 +55,7 @@ class Accuracy:
     """The accuracy within each class, by label; NaN for a class without test images."""
 
     @classmethod
-    def of(cls, guesses_M: Labels, labels_M: Labels, classes: int) -> "Accuracy":
+    def of(cls, guesses_M: Labels, labels_M: Labels, classes: int) -> Accuracy:
         is_right_M = guesses_M == labels_M
         counts = np.bincount(labels_M, minlength=classes)
         shares = np.bincount(labels_M, is_right_M, classes) / np.where(counts, counts, np.nan)

@@ -6,8 +6,6 @@ Shape letters: V values of the generator, D values of the discriminator, K class
 J clusters.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext

@@ -51,7 +51,7 @@ class SizeTable:
         *,
         is_trusting: bool,
         _withdrawn: tuple[int, ...] = (),
-    ) -> "SizeTable":
+    ) -> SizeTable:
         """Assigns each node its own section (slot) of the table of image counts, by hashing its id.
 
         On a collision the next free slot is used. Nodes share slots only once all are taken.

@@ -163,7 +163,7 @@ class ModelWork(CoordinatorWork):
         current_E[:trained] = (model_E + (own_E - sent_E))[:trained]
         return current_E - model_E if is_delta else current_E
 
-    def in_this_thread(self) -> "ModelWork":
+    def in_this_thread(self) -> ModelWork:
         """Sets PyTorch's thread count for the calling thread, and returns `self`."""
         torch.set_num_threads(self._plan.config.daemon.threads)
         return self

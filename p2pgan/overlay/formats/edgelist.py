@@ -551,7 +551,7 @@ def _attributes(text: str, at: str) -> dict[str, Any]:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", SyntaxWarning)
             value = ast.literal_eval(text)
-    except (ValueError, SyntaxError, TypeError, MemoryError, RecursionError):
+    except ValueError, SyntaxError, TypeError, MemoryError, RecursionError:
         value = None
     if isinstance(value, int | float) and not isinstance(value, bool):
         return {"weight": value}

@@ -224,7 +224,7 @@ def _tree(code: CodeType) -> ast.FunctionDef | ast.Lambda | None:
         with warnings.catch_warnings(action="ignore"):
             module = ast.parse(source)
             compiled = compile(module, file, "exec", flags)
-    except (OSError, SyntaxError, ValueError):
+    except OSError, SyntaxError, ValueError:
         return None
     alike = [
         other for other in code_objects(compiled) if other.co_firstlineno == code.co_firstlineno

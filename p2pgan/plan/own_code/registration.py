@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.losses import OWN_LOSSES
@@ -13,8 +13,6 @@ from p2pgan.mixing.own_calls import OwnCode, described
 from p2pgan.mixing.robust import OWN_RULES, OwnRule
 from p2pgan.plan.own_code.digest import code_text
 from p2pgan.user_code import Brought, defined_at, own_name
-
-Value = TypeVar("Value", Algorithm, Rule, Loss)
 
 
 def register_algorithm(code: Brought) -> str:
@@ -57,7 +55,9 @@ def register_loss(code: Brought) -> str:
     return OWN_LOSSES.add(name, differentiated(own, name, code.place))
 
 
-def _instance(code: Brought, kind: type[Value], arguments: str) -> Value:
+def _instance[Value: (Algorithm, Rule, Loss)](
+    code: Brought, kind: type[Value], arguments: str
+) -> Value:
     if not isinstance(code.value, kind):
         raise ConfigError(
             expected=f"a `p2pgan.{kind.__name__}`",

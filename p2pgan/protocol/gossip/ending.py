@@ -413,7 +413,7 @@ class _EndingInRounds(Ending):
 
     MAY_BEGIN_EARLY = False
 
-    _step: "LastStep"
+    _step: LastStep
     _vote: Confirmation
 
     def __init__(self, peer: Peer, trade: Strategy, pace: Pace) -> None:

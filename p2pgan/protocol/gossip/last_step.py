@@ -13,7 +13,7 @@ ordinary exchange.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
@@ -38,9 +38,6 @@ ENTRY_BYTES = 16
 
 _ROUNDS_REPEATED: Final = 8
 """In so many rounds, a node sends one neighbor its `Trained` again, as a flood may have gaps."""
-
-
-Entry = TypeVar("Entry", bound=tuple[object, ...])
 
 
 class LastStep:
@@ -409,7 +406,7 @@ class LastStep:
         assert not self._queue or not self.is_over, "pairs are still queued after the last step"
 
 
-def _parts(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
+def _parts[Entry: tuple[object, ...]](entries: Sequence[Entry]) -> Iterator[list[Entry]]:
     """Splits a list of node names or votes into batches that each fit into one message."""
     part: list[Entry] = []
     size = 0

@@ -143,7 +143,7 @@ def _asked(ask: Callable[[Inquire], Invitation], part: int) -> Invitation:
 def _decoded(data: bytes) -> Charter:
     try:
         return _decoder.decode(data)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         raise RemoteProtocolError(
             message="cannot join: the contacted node sent an invalid description of its run", at=AT
         ) from None

@@ -79,7 +79,7 @@ class ReplayWindow:
         return SavedWindow(prefix=self.prefix, latest=self.latest, bits=bits)
 
     @classmethod
-    def of(cls, met: SavedWindow) -> "ReplayWindow":
+    def of(cls, met: SavedWindow) -> ReplayWindow:
         bits = int.from_bytes(met.bits[: SPAN // 8], "little")
         return cls(met.prefix, met.latest, bits | 1)
 
@@ -293,7 +293,7 @@ def check_size(peer: str, chunk: Chunk, expected_bytes: int) -> None:
         raise _refusal("size", peer, chunk, (f"{expected_bytes} bytes", chunk.total_bytes))
 
 
-def check_continues(vector: "Assembler", chunk: Chunk, payload_bytes: int) -> None:
+def check_continues(vector: Assembler, chunk: Chunk, payload_bytes: int) -> None:
     """Raises `VectorError` unless `chunk` is the next piece of the partly received `vector`.
 
     It must have the same header as the first chunk, leave no gap, and hold whole 4-byte values.

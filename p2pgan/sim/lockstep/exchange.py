@@ -58,7 +58,7 @@ class Attackers:
         """Returns `vectors_NE`, which has one row per node, without the attackers' rows."""
         return vectors_NE[self._honest]
 
-    def crowd(self, net: Net, vectors_NE: Tensor) -> "attacks.Crowd | None":
+    def crowd(self, net: Net, vectors_NE: Tensor) -> attacks.Crowd | None:
         """Returns the mean and standard deviation of the honest nodes' weights for network `net`.
 
         `vectors_NE` has one row per node. The result is `None` if the attack does not need them.
@@ -72,7 +72,7 @@ class Attackers:
         sender: int,
         receiver_E: Tensor | None,
         own_E: Tensor,
-        crowd: "attacks.Crowd | None",
+        crowd: attacks.Crowd | None,
     ) -> Tensor:
         """Returns the weights that node `sender` sends: `own_E` if it is honest, else a forgery.
 
@@ -511,14 +511,14 @@ class FeedbackRequests:
         """How often each node has asked and answered others since the last `traffic`."""
 
     @property
-    def asking(self) -> "judges_module.Asking":
+    def asking(self) -> judges_module.Asking:
         """What the trainer needs to choose the neighbors to ask and combine their feedback."""
         judges = self._config.judges
         return judges_module.Asking(
             self._next, judges_module.rule_of(judges), judges.generated_share
         )
 
-    def _next(self) -> "judges_module.Turns":
+    def _next(self) -> judges_module.Turns:
         own_N = np.arange(len(self._nodes))
         asked_TN = in_turns(self._neighbors, self._config.judges.asked, self._rng)
         is_other_TN = asked_TN != own_N

@@ -566,7 +566,7 @@ class Lockstep(Simulation):
         own = self.rank.own
         return [node - own.start for node in nodes if node in own]
 
-    def _exchange(self, nets: tuple[Net, ...], weights: "Weights | None" = None) -> Exchanged:
+    def _exchange(self, nets: tuple[Net, ...], weights: Weights | None = None) -> Exchanged:
         """Chooses receivers for the networks `nets`, and merges what each node receives.
 
         With a coordinator, `weights` holds the selected workers' shares, and all nodes get their

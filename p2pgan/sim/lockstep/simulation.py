@@ -58,7 +58,7 @@ class Simulation(ABC):
     """`None` at all ranks but the first."""
     time_s: Callable[[], float]
     """A monotonic clock, for the speed in the summary."""
-    on_round: Callable[["Simulation"], None]
+    on_round: Callable[[Simulation], None]
     """Called after every round."""
 
     round: int = 0
@@ -91,7 +91,7 @@ class Simulation(ABC):
     """The latest quality of every measured node."""
     recognition: dict[str, list[float]] = field(default_factory=dict)
     """How well each honest node's discriminator recognized each class at the latest scoring."""
-    on_state: Callable[["Simulation"], None] = lambda simulation: None
+    on_state: Callable[[Simulation], None] = lambda simulation: None
     """Called between two rounds when `state` should be saved."""
 
     def __post_init__(self) -> None:

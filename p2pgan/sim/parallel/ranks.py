@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from itertools import pairwise
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 import numpy as np
@@ -22,8 +22,6 @@ from torch import Tensor, distributed
 from p2pgan.devices import beside_float64
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
 from p2pgan.mixing import averaging
-
-T = TypeVar("T")
 
 
 class RankLink(Protocol):
@@ -89,7 +87,7 @@ class Ranks:
         """Returns whether `wanted` is true at any rank. This is also a barrier."""
         return bool(self.link.add(torch.tensor([float(wanted)], dtype=torch.float64)))
 
-    def everywhere(self, action: Callable[[], T]) -> T:
+    def everywhere[T](self, action: Callable[[], T]) -> T:
         """Runs an action at every rank.
 
         Raises:
@@ -193,7 +191,7 @@ class Processes:
         place: Place,
         carrier: torch.device,
         timeout_s: float,
-        group: "distributed.ProcessGroup | None" = None,
+        group: distributed.ProcessGroup | None = None,
     ) -> None:
         """Takes this process's rank (`place`) and the device on which tensors are sent (`carrier`).
 
@@ -226,7 +224,7 @@ class Processes:
                     self._wait(work)
         return list(received.values())
 
-    def over_nccl(self, gpu: torch.device) -> "Processes":
+    def over_nccl(self, gpu: torch.device) -> Processes:
         """Returns a copy that sends tensors from `gpu` over NCCL. Every process must call this."""
         limit = timedelta(seconds=self._timeout_s)
         with self._reporting_loss(NCCL_HINT):
@@ -235,7 +233,7 @@ class Processes:
             self._wait(distributed.all_reduce(first, group=group, async_op=True))
         return Processes(self._place, gpu, self._timeout_s, group)
 
-    def _wait(self, work: "distributed.Work") -> None:
+    def _wait(self, work: distributed.Work) -> None:
         """Waits for a `torch.distributed` operation to finish, at most for the configured timeout.
 
         Without a timeout NCCL would return at once, and a dead process would be noticed only later.
@@ -328,7 +326,6 @@ def _cause(error: Exception, timeout_s: float) -> str:
 # Shape letters: N nodes, O nodes of one rank, P parameters, C some of these, U distinct rows of `W`
 # that a rank's nodes have, K distinct parts of such rows at one rank.
 
-Name = TypeVar("Name")
 
 VALUES_AT_ONCE = 2**26
 """Values that a rank mixes at a time (256 MiB), which bounds the temporary copy."""
@@ -391,7 +388,7 @@ class RankNodes:
             columns_OC.copy_(mixed_UC[mine.row_of_N])
 
     def _mixed(
-        self, given: dict[int, "PartialSums"], taken: dict[int, "PartialSums"], vectors_OC: Tensor
+        self, given: dict[int, PartialSums], taken: dict[int, PartialSums], vectors_OC: Tensor
     ) -> Tensor:
         """Exchanges partial weighted sums with the other processes, and adds them up.
 
@@ -471,7 +468,9 @@ class RankNodes:
         values_NK[self.own.start : self.own.stop] = torch.from_numpy(values_OK)
         return self._link.add(values_NK).numpy()
 
-    def collect(self, vectors: Mapping[Name, Tensor]) -> Iterator[tuple[int, dict[Name, Tensor]]]:
+    def collect[Name](
+        self, vectors: Mapping[Name, Tensor]
+    ) -> Iterator[tuple[int, dict[Name, Tensor]]]:
         """Sends every node's weights to process 0, which yields them with the node's index.
 
         `vectors` holds named matrices with one row per local node. Other processes yield nothing,
@@ -514,7 +513,9 @@ class RankNodes:
         size = int.from_bytes(words(2))
         return words(size // 4 + 1)[:size]
 
-    def _node_of(self, rank: int, place: int, vectors: Mapping[Name, Tensor]) -> dict[Name, Tensor]:
+    def _node_of[Name](
+        self, rank: int, place: int, vectors: Mapping[Name, Tensor]
+    ) -> dict[Name, Tensor]:
         if rank == self._link.rank:
             return {net: matrix_OP[place] for net, matrix_OP in vectors.items()}
         return {
@@ -545,7 +546,7 @@ class PartialSums:
     """The weights of its vectors in these rows, without duplicates."""
 
     @classmethod
-    def of(cls, w_UN: csr_array, share: range) -> "PartialSums":
+    def of(cls, w_UN: csr_array, share: range) -> PartialSums:
         """Returns what the nodes in the range `share` contribute to the matrix rows `w_UN`."""
         w_UO = w_UN[:, share.start : share.stop]
         rows = np.flatnonzero(np.diff(w_UO.indptr))

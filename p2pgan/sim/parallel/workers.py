@@ -56,7 +56,7 @@ An order's argument follows as a second message.
 """
 
 
-def trainees(plan: LoadedPlan, nodes: Sequence[str]) -> "Cohort | WorkerPool":
+def trainees(plan: LoadedPlan, nodes: Sequence[str]) -> Cohort | WorkerPool:
     """Returns the object that trains the networks of `nodes`.
 
     That is a `Cohort`, which trains them in this process, or a `WorkerPool` if several processes
@@ -168,8 +168,7 @@ class WorkerPool:
         arguments = (plan, nodes, rows, theirs, [*self._channels, ours])
         worker = context.Process(target=_work, args=arguments, name="p2pgan-worker", daemon=True)
         with warnings.catch_warnings():
-            # Python 3.12+ warns about forking with threads; the module docstring says why it is
-            # safe.
+            # Python warns about forking with threads; the module docstring says why it is safe.
             warnings.simplefilter("ignore", DeprecationWarning)
             worker.start()
         theirs.close()
@@ -202,7 +201,7 @@ class WorkerPool:
         """Returns the next reply of worker process `index`, or raises the error that it reports."""
         try:
             answer = self._channels[index].recv_bytes()
-        except (EOFError, ConnectionResetError):
+        except EOFError, ConnectionResetError:
             raise self._lost(index, "") from None
         if answer[:1] == REFUSED:
             raise ConfigError(**msgspec.msgpack.decode(answer[1:], type=dict[str, str]))
@@ -260,7 +259,7 @@ def _work(
         while True:
             iterations, *trained = np.frombuffer(channel.recv_bytes(), np.int64).tolist()
             channel.send_bytes(DONE + _obey(cohort, iterations, trained, channel))
-    except (EOFError, BrokenPipeError, ConnectionResetError):
+    except EOFError, BrokenPipeError, ConnectionResetError:
         return
     except ConfigError as error:
         channel.send_bytes(REFUSED + msgspec.msgpack.encode(error.fields))

@@ -100,7 +100,7 @@ class Unlimited(Capacity):
 class PerConnection(Capacity):
     """Every connection has a bandwidth of its own, in each direction."""
 
-    def __init__(self, bandwidth: "Bandwidths") -> None:
+    def __init__(self, bandwidth: Bandwidths) -> None:
         self._bandwidth, self._lines = bandwidth, defaultdict[Ends, Line](Line)
 
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:

@@ -70,7 +70,7 @@ class Lane:
     """The chunks of the latest vector so far, if it is being duplicated."""
     copies: list[Copy] = field(default_factory=list)
     """Unsent chunks of the duplicate."""
-    stuck: list["Passage"] = field(default_factory=list)
+    stuck: list[Passage] = field(default_factory=list)
     """Messages that wait for the end of a suspension or partition, in order."""
 
 
@@ -201,7 +201,7 @@ class SimulatedWire:
 
     # -- nodes come and go -------------------------------------------------------------------------
 
-    def start(self, node: str) -> "Endpoint":
+    def start(self, node: str) -> Endpoint:
         """Connects a starting node to its neighbors, and returns its interface to the network.
 
         The neighbors' own connections to the node come up at their next reconnection attempt.

@@ -114,7 +114,7 @@ def simulate(
 
 def new_run(
     config: RunConfig | Plan, data_dir: Path, out: Path | None, name: str | None
-) -> "VirtualRun":
+) -> VirtualRun:
     """Makes the run directory, and a simulation in which no node has started yet."""
     start_s = time.monotonic()
     plan = prepared(config, data_dir)
@@ -134,7 +134,7 @@ def new_run(
 
 
 def run_to_end(
-    run: "VirtualRun", on_progress: Callable[[Progress], None], on_interrupt: Callable[[], None]
+    run: VirtualRun, on_progress: Callable[[Progress], None], on_interrupt: Callable[[], None]
 ) -> Finished:
     """Plays a new run, and writes its log and its summary."""
     plan, directory = run.plan, run.directory

@@ -137,7 +137,7 @@ class Physics:
 class ObservedMachine:
     """Wraps a node's protocol state machine, to report each event and response to `Observers`."""
 
-    def __init__(self, machine: Machine, member: "VirtualNode", surfaces: Observers) -> None:
+    def __init__(self, machine: Machine, member: VirtualNode, surfaces: Observers) -> None:
         self._machine, self._member, self._observers = machine, member, surfaces
 
     def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:

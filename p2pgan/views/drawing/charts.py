@@ -75,7 +75,7 @@ class Drawing(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=s
         """Returns its height."""
         raise NotImplementedError
 
-    def draw(self, figure: "SubFigure") -> None:
+    def draw(self, figure: SubFigure) -> None:
         raise NotImplementedError
 
     def data(self) -> CsvRows:
@@ -88,7 +88,7 @@ class Drawing(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=s
 
 
 @styled()
-def figure_of(drawings: Sequence[Drawing], caption: str = "") -> "Figure":
+def figure_of(drawings: Sequence[Drawing], caption: str = "") -> Figure:
     """Returns a figure with these drawings, one below the other."""
     heights = [one.inches() for one in drawings]
     figure = new_figure(sum(heights), max(one.inches_wide() for one in drawings), caption)
@@ -120,7 +120,7 @@ class Line(msgspec.Struct, frozen=True):
         """Returns a line without a band, through points of (x, y)."""
         return cls(name, [(x, y, y, y) for x, y in points])
 
-    def plot(self, axes: "Axes", number: int) -> None:
+    def plot(self, axes: Axes, number: int) -> None:
         """Draws it with the color and marker of this `number`. A discriminator's is dashed."""
         draw_line(axes, self.points, number, "--" if self.name.split()[-1:] == ["D"] else "-")
 
@@ -132,19 +132,19 @@ class Series(Line, frozen=True, kw_only=True):
     marker: int = 0
     style: str = "-"
 
-    def plot(self, axes: "Axes", number: int) -> None:
+    def plot(self, axes: Axes, number: int) -> None:
         del number
         if self.points:
             self._plot(axes, *np.array(self.points, float).T)
 
-    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+    def _plot(self, axes: Axes, *columns: np.ndarray) -> None:
         draw_line(axes, np.transpose(columns).tolist(), self.marker, self.style, self.color)
 
     @property
     def look(self) -> dict[str, Any]:
         return {"color": self.color, **marker(self.marker, 1)}
 
-    def keys(self) -> dict[str, "Line2D"]:
+    def keys(self) -> dict[str, Line2D]:
         """Returns what the legend must explain besides its color, by label."""
         return {}
 
@@ -152,7 +152,7 @@ class Series(Line, frozen=True, kw_only=True):
 class Bars(Series, frozen=True):
     """Points with a bar from their minimum to their maximum. Without a `style`, none are joined."""
 
-    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+    def _plot(self, axes: Axes, *columns: np.ndarray) -> None:
         x, middle, low, high = columns
         lengths = [middle - low, high - middle]
         axes.errorbar(x, middle, lengths, capsize=2, linestyle=self.style, **self.look)
@@ -161,21 +161,21 @@ class Bars(Series, frozen=True):
 class Level(Series, frozen=True):
     """A dashed horizontal line through its one point, with markers at both ends."""
 
-    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+    def _plot(self, axes: Axes, *columns: np.ndarray) -> None:
         axes.axhline(columns[1][0], 0.02, 0.98, linestyle="--", linewidth=0.9, **self.look)
 
 
 class Backdrop(Series, frozen=True):
     """A plain line behind all others."""
 
-    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+    def _plot(self, axes: Axes, *columns: np.ndarray) -> None:
         axes.plot(*columns[:2], color=self.color, zorder=1)
 
 
 class Box(Series, frozen=True):
     """A box plot of points that share their x, with a dot for each."""
 
-    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+    def _plot(self, axes: Axes, *columns: np.ndarray) -> None:
         from matplotlib.patches import Rectangle  # `Axes.boxplot` would bring pyplot
 
         x, values, color = columns[0][0], columns[1], self.color
@@ -193,7 +193,7 @@ class Box(Series, frozen=True):
 class LastStep(Series, frozen=True):
     """A diamond for a value after the last step. For 0, it stands at the floor of the chart."""
 
-    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+    def _plot(self, axes: Axes, *columns: np.ndarray) -> None:
         x, y = columns[:2]
         if y[0] != 0:
             axes.plot(x, y, color=self.color, **_DIAMOND)
@@ -201,7 +201,7 @@ class LastStep(Series, frozen=True):
         else:
             axes.plot(x, [0.0], color=self.color, **_DIAMOND, **_at_floor(axes))
 
-    def keys(self) -> dict[str, "Line2D"]:
+    def keys(self) -> dict[str, Line2D]:
         return {"after the last step": stroke(INK, **_DIAMOND)}
 
 
@@ -209,7 +209,7 @@ class Zeros(Series, frozen=True):
     """Hollow markers at the floor of a logarithmic chart. Their size grows with `marker`, so that
     several at one place stay visible."""
 
-    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+    def _plot(self, axes: Axes, *columns: np.ndarray) -> None:
         x = columns[0][:: 1 + len(self.points) // 12]
         axes.plot(x, 0 * x, **self.look, **_at_floor(axes))
 
@@ -217,30 +217,30 @@ class Zeros(Series, frozen=True):
     def look(self) -> dict[str, Any]:
         return {**_DIAMOND, "color": self.color, "marker": "v", "markersize": 4 + 2.5 * self.marker}
 
-    def keys(self) -> dict[str, "Line2D"]:
+    def keys(self) -> dict[str, Line2D]:
         return {f"{self.name}: 0": stroke(**self.look)}
 
 
 class Moments(Series, frozen=True):
     """A thin vertical line at each x."""
 
-    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+    def _plot(self, axes: Axes, *columns: np.ndarray) -> None:
         for x in columns[0]:
             axes.axvline(x, color=self.color, linestyle=":", linewidth=0.6)
 
-    def keys(self) -> dict[str, "Line2D"]:
+    def keys(self) -> dict[str, Line2D]:
         return {self.name: stroke(self.color, ":")}
 
 
 class Remark(Series, frozen=True):
     """Its name, written downward from the top of the chart at its one x."""
 
-    def _plot(self, axes: "Axes", *columns: np.ndarray) -> None:
+    def _plot(self, axes: Axes, *columns: np.ndarray) -> None:
         look: dict[str, Any] = {"rotation": 90, "ha": "center", "va": "top", "color": self.color}
         axes.text(columns[0][0], 0.98, self.name, transform=axes.get_xaxis_transform(), **look)
 
 
-def _at_floor(axes: "Axes") -> dict[str, Any]:
+def _at_floor(axes: Axes) -> dict[str, Any]:
     """Returns the arguments with which y = 0 is the bottom of `axes`, whatever its limits are."""
     return {"transform": axes.get_xaxis_transform(), "clip_on": False}
 
@@ -291,17 +291,17 @@ class Chart(Drawing, frozen=True):
     def inches(self) -> float:
         return CHART_INCHES + 0.3 + 0.17 * max(1, self._key_shape()[0])
 
-    def draw(self, figure: "SubFigure") -> None:
+    def draw(self, figure: SubFigure) -> None:
         inch = 1 / self.inches()
         self.plot(figure.add_axes((0.16, 0.4 * inch, 0.8, (CHART_INCHES - 0.17) * inch)))
 
-    def plot(self, axes: "Axes") -> None:
+    def plot(self, axes: Axes) -> None:
         """Draws the chart into `axes`, with its legend above them."""
         if keys := self.plot_bare(axes, next(iter(self.moments), NOTHING)):
             place: dict[str, Any] = {"loc": "lower right", "bbox_to_anchor": (1, 1), "borderpad": 0}
             axes.legend(*zip(*keys, strict=True), ncols=self._key_shape()[1], **place)
 
-    def plot_bare(self, axes: "Axes", empty: str) -> list[tuple[Any, str]]:
+    def plot_bare(self, axes: Axes, empty: str) -> list[tuple[Any, str]]:
         """Draws the chart, or the text `empty` if it has no data. Returns its legend's entries."""
         keys: list[tuple[Any, str]] = []
         # When several runs share a chart, both networks of a run get the run's color.
@@ -318,7 +318,7 @@ class Chart(Drawing, frozen=True):
             from_zero([axes])
         return keys
 
-    def _plot_marks(self, axes: "Axes") -> Iterator[tuple[Any, str]]:
+    def _plot_marks(self, axes: Axes) -> Iterator[tuple[Any, str]]:
         """Draws the levels, moments and faults, and yields their entries for the legend."""
         for name, level in self.levels.items():
             yield axes.axhline(level, color=INK, linestyle=":", linewidth=0.9), short(name)
@@ -348,7 +348,7 @@ class Matrix(Drawing, frozen=True):
     def inches(self) -> float:
         return 0.85 * COLUMN_INCHES
 
-    def draw(self, figure: "SubFigure") -> None:
+    def draw(self, figure: SubFigure) -> None:
         from matplotlib.cm import ScalarMappable
         from matplotlib.colors import PowerNorm
         from matplotlib.patches import PathPatch
@@ -401,7 +401,7 @@ class Lanes(Drawing, frozen=True):
     def inches(self) -> float:
         return 0.85 + 0.2 * len(self.lives)
 
-    def draw(self, figure: "SubFigure") -> None:
+    def draw(self, figure: SubFigure) -> None:
         axes = figure.add_subplot(xlabel=self.x, ylabel="node", ylim=(len(self.lives) - 0.5, -0.5))
         lane = {node: number for number, node in enumerate(self.lives)}
         lives = [(lane[node], *life) for node in lane for life in self.lives[node]]

@@ -142,7 +142,7 @@ class Map(Drawing, frozen=True):
         *_, width, height = self._frame()
         return self.inches_wide() * height / width + self._key_inches()
 
-    def draw(self, figure: "SubFigure") -> None:
+    def draw(self, figure: SubFigure) -> None:
         from matplotlib.cm import ScalarMappable
 
         left, top, width, height = self._frame()
@@ -167,7 +167,7 @@ class Map(Drawing, frozen=True):
             bar.set_ticks([0, 0.5, 1], labels=names)
             place.tick_params(length=0)
 
-    def _draw_edges(self, axes: "Axes") -> None:
+    def _draw_edges(self, axes: Axes) -> None:
         from matplotlib.patches import PathPatch
         from matplotlib.path import Path
 
@@ -184,7 +184,7 @@ class Map(Drawing, frozen=True):
                 style = {"color": "#8a93a0", "linewidth": 0.6 * weight * look, "alpha": weight}
             axes.add_artist(PathPatch(path, fill=False, zorder=0, **style))
 
-    def _draw_node(self, axes: "Axes", node: MapNode, points_per_px: float) -> None:
+    def _draw_node(self, axes: Axes, node: MapNode, points_per_px: float) -> None:
         from matplotlib.patches import Rectangle
 
         plain = "white" if self.by else AMOUNTS[0]

@@ -98,7 +98,7 @@ def _transfer(sender: str, receiver: str, body: schema.VectorBody) -> Row:
     }
 
 
-def exchanges(log: Log, start_s: float, end_s: float) -> "TrafficGraph":
+def exchanges(log: Log, start_s: float, end_s: float) -> TrafficGraph:
     """Returns who received how much from whom, from `start_s` until before `end_s`."""
     from p2pgan.overlay.graph import traffic_graph  # networkx is slow to import
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -39,7 +39,6 @@ from p2pgan.views.vectors.mixing import Mixing, mixing_facts, mixing_of
 # --------------------------------------------------------------------------------------------------
 # The report's data beyond the summary, gathered in the same pass over the log.
 
-Item = TypeVar("Item")
 Course = tuple[npt.NDArray[np.float64], npt.NDArray[np.float64]]
 
 BYTES_MAX: Final = 3_000_000
@@ -144,7 +143,7 @@ def data_uri(file: bytes, kind: str = "png") -> str:
     return f"data:image/{kind};base64,{base64.b64encode(file).decode()}" if file else ""
 
 
-def _some(items: Sequence[Item], most: int) -> list[Item]:
+def _some[Item](items: Sequence[Item], most: int) -> list[Item]:
     """Returns at most `most` evenly spaced items, including the first and the last."""
     if len(items) <= most:
         return list(items)

@@ -456,7 +456,7 @@ def _unknown(log: Log, exchange: str) -> RecordError:
     for record in skimmed(log):
         if isinstance(record.body, schema.VectorSent):
             known = record.body.exchange
-            same = sum(takewhile(bool, map(str.__eq__, known, exchange)))
+            same = sum(takewhile(bool, map(str.__eq__, known, exchange, strict=False)))
             if same > length:
                 near, length = known, same
     like = f"did you mean `{printable(shell_word(near))}`? " if near else ""

@@ -343,7 +343,7 @@ def tally(log: Log, nets: Nets | None = None, rounds: range | None = None) -> Ve
     return counted
 
 
-def matrix_of(counted: VectorTally, what: What, nodes: Sequence[str]) -> "npt.NDArray[np.float64]":
+def matrix_of(counted: VectorTally, what: What, nodes: Sequence[str]) -> npt.NDArray[np.float64]:
     """Returns a statistic of the transfers, with a row for each sender and a column for each
     receiver among `nodes`. Staleness is NaN where nothing was mixed."""
     import numpy as np

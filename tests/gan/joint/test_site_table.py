@@ -389,7 +389,7 @@ def test_a_faint_generator_tells_of_its_sites_but_not_of_their_training():
 def test_an_erased_site_leaves_nothing_in_the_table_and_the_others_stay():
     vector, table = generator_with([50, 70], [1, 2])
     MODEL.family.erase_site(vector, 1)
-    assert all(map(torch.equal, table[1:], generator_with([50], [1])[1][1:]))
+    assert all(map(torch.equal, table[1:], generator_with([50], [1])[1][1:], strict=True))
 
 
 def test_a_run_that_starts_from_a_generator_keeps_its_age_and_none_of_its_sites():

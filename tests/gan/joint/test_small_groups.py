@@ -68,7 +68,7 @@ def test_a_site_trains_on_a_small_class_only_once_the_others_have_enough(tmp_pat
         cohort.train(1)
         return alone, cohort.vectors["G"][0]
 
-    assert [*map(torch.equal, trained(1), trained(2))] == [True, False]
+    assert [*map(torch.equal, trained(1), trained(2), strict=True)] == [True, False]
 
 
 @pytest.mark.parametrize("is_full", [True, False])

@@ -97,7 +97,7 @@ def assert_same(found, modules, node):
         own = [
             torch.zeros(t.shape) if t.grad is None else t.grad for t in tensors_of(module, entries)
         ]
-        expected = flat(map(Entry.for_vector, entries, own))
+        expected = flat(map(Entry.for_vector, entries, own, strict=True))
         size = len(expected)
         torch.testing.assert_close(gradients[node, :size], expected, atol=1e-5, rtol=0)
         torch.testing.assert_close(vectors[node, :size], flat(tensors), atol=1e-5, rtol=0)

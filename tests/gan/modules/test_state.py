@@ -63,7 +63,7 @@ def test_the_vectors_of_a_spectral_norm_get_their_length_back(norm):
     *trained, u, v = values_of(module, entries)
     *same, u, v = renewed(module, entries, [*trained, u / 2, v / 3])
     assert [u.norm(), v.norm()] == pytest.approx([1, 1], abs=1e-5)
-    assert all(map(torch.equal, same, trained))
+    assert all(map(torch.equal, same, trained, strict=True))
 
 
 @pytest.mark.always

@@ -101,7 +101,7 @@ def decode(frame: bytes | memoryview) -> Envelope:
     try:
         if sealed(body) == frame:
             return _decoder.decode(body[len(MARK) :])
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         pass
     raise RemoteProtocolError(message="a peer sent a message with a malformed header", at="frame 0")
 

@@ -83,7 +83,7 @@ class Trunk:
     write: Callable[[Frames], bool]
     """Sends a message and returns whether the connection accepted it."""
     since_s: float
-    legs: dict[bytes, "End | Hop"] = field(default_factory=dict)
+    legs: dict[bytes, End | Hop] = field(default_factory=dict)
     queue: deque[Frames] = field(default_factory=deque)
     queued_bytes: int = 0
     handshakes: deque[float] = field(default_factory=lambda: deque(maxlen=HANDSHAKES_MAX))
