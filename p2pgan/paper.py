@@ -218,7 +218,7 @@ def class_bars(
         if len(nodes) > 50:  # bars touch, and hatching takes a millisecond for each shape
             y_K = np.add.outer(np.arange(len(nodes)), [-half, half]).ravel()
             right, left = (
-                zip(np.repeat(x_N, 2), y_K, strict=True) for x_N in (ends, ends - counts)
+                zip(np.repeat(x_N, 2), y_K.tolist(), strict=True) for x_N in (ends, ends - counts)
             )
             boxes = [[*right, *reversed([*left])]]
         bars = PolyCollection(

@@ -6,6 +6,7 @@ A tensor counts as on the GPU while its memory is listed in `Gpu.memories`. The 
 calls that Python makes, and not those inside PyTorch's kernels or its backward pass.
 """
 
+import functools
 import sys
 import traceback
 from contextlib import ExitStack, contextmanager
@@ -156,6 +157,7 @@ def stand_in(kind="cuda", *, defect=None, cards=1, is_checked=False):
     """
 
     def outside_torch(true, answer):
+        @functools.wraps(true)
         def function(*args, **kwargs):
             is_torch = sys._getframe(1).f_globals["__name__"].split(".")[0] == "torch"
             return true(*args, **kwargs) if is_torch else answer

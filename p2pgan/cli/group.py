@@ -40,7 +40,8 @@ class _Commands(typer.Typer):
     """A Typer group whose commands list their options in sections."""
 
     def command(self, *names: Any, **settings: Any) -> Any:
-        return super().command(*names, **{"cls": _Command} | settings)
+        settings.setdefault("cls", _Command)
+        return super().command(*names, **settings)
 
 
 class _Command(TyperCommand):

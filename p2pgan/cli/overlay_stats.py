@@ -25,7 +25,8 @@ _NAMED_MAX: Final = 4
 def figures(overlay: Overlay, seed: int) -> dict[str, Any]:
     """Returns all figures of an overlay, beginning with those that help to choose one."""
     schedule, rng = schedule_of(overlay, seed), stream(seed, EVERYONE, "draws")
-    measured = stats(overlay, rng).to_dict() | {"is_schedule": schedule is not None}
+    measured = stats(overlay, rng).to_dict()
+    measured["is_schedule"] = schedule is not None
     if schedule is None:
         gossip = forecast(overlay, seed)
     else:

@@ -244,7 +244,7 @@ def _filled_shares(own: OwnImages) -> np.ndarray:
     masks_MHW = _examined(own)
     edges = np.concatenate([masks_MHW[:, [0, -1]].ravel(), masks_MHW[:, :, [0, -1]].ravel()])
     counts = [np.bincount(one.ravel(), minlength=VOID)[:VOID] for one in (edges, masks_MHW)]
-    return np.asarray(np.max([one / max(1, one.sum()) for one in counts], axis=0))
+    return np.asarray(np.max([one / max(1, int(one.sum())) for one in counts], axis=0))
 
 
 def _inverted(rules: Rules, site: str, own: OwnImages, meaning: Meaning) -> Iterator[str]:

@@ -45,7 +45,8 @@ def attackers(config: AttackConfig, nodes: Sequence[str], seed: int) -> frozense
         return frozenset(config.members)
     rng = stream(seed, EVERYONE, "attackers")
     count = min(config.nodes, len(nodes))
-    return frozenset(nodes[index] for index in rng.choice(len(nodes), count, replace=False))
+    chosen = rng.choice(len(nodes), count, replace=False).tolist()
+    return frozenset(nodes[index] for index in chosen)
 
 
 def strength_of(config: AttackConfig) -> float:

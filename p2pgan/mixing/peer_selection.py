@@ -55,7 +55,8 @@ def push_targets[T](
     count = min(fanout, len(neighbors))
     if count == 1:  # the same draw as `choice`, at a fraction of its cost
         return [neighbors[int(rng.integers(len(neighbors)))]]
-    return [neighbors[i] for i in rng.choice(len(neighbors), count, replace=False)] if count else []
+    places = rng.choice(len(neighbors), count, replace=False).tolist() if count else []
+    return [neighbors[place] for place in places]
 
 
 def push(fanout: int, probability: float = 1.0, taken: Arrivals = ()) -> Draw:
@@ -220,7 +221,7 @@ def stops[Neighbor](
     `trail` lists the nodes that it has visited, the latest last. Unvisited neighbors come first, in
     random order, followed by the least recently visited.
     """
-    shuffled = [around[i] for i in rng.permutation(len(around))]
+    shuffled = [around[i] for i in rng.permutation(len(around)).tolist()]
     when = {node: place for place, node in enumerate(trail)}
     return sorted(shuffled, key=lambda node: when.get(node, -1))
 

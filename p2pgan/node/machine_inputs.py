@@ -129,7 +129,7 @@ def timing_of(config: MembershipConfig, auto: Literal["off", "local", "lan"]) ->
 
 
 def shuffled(rng: np.random.Generator, peers: Sequence[str]) -> Sequence[str]:
-    return [peers[index] for index in rng.permutation(len(peers))]
+    return [peers[index] for index in rng.permutation(len(peers)).tolist()]
 
 
 def around_of(

@@ -97,7 +97,8 @@ def along(curve_32: Points, count: int) -> Points:
     The result has shape (count, 2), or (curves, count, 2) for a stack of curves.
     """
     t_K = np.linspace(0, 1, count)
-    return np.column_stack([(1 - t_K) ** 2, 2 * t_K * (1 - t_K), t_K**2]) @ curve_32
+    weights_K3 = np.column_stack([(1 - t_K) ** 2, 2 * t_K * (1 - t_K), t_K**2])
+    return np.asarray(weights_K3 @ curve_32)
 
 
 def _inward(ends_E22: Points) -> Points:

@@ -304,7 +304,8 @@ def attack_on_discriminator(
     """
     data, rng = plan.dataset, stream(plan.config.seed, node, "audit")
     shard, tests = plan.shards[node], held_out_of(plan, node)
-    members = data.images[shard[one_of_each(data.patients_of(shard), rng)[:_DESCRIBED]]]
+    chosen = one_of_each(data.patients_of(shard), rng)[:_DESCRIBED]
+    members = data.images[shard[chosen]]
     tests = tests[one_of_each(held_out_patients(data)[tests], rng)[:_DESCRIBED]]
 
     def attack(asked_P: Tensor, *groups: ImagesU8) -> Attack:

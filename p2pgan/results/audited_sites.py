@@ -168,7 +168,8 @@ class JointAuditor:
         """
         members_MD, tests_MD = (one.descriptions_BD for one in self._real)
         draws = torch.cat([*map(self._draws, self._sampler.generators.values())])
-        leaked = members_MD[self._rng.choice(len(members_MD), round(_PLANTED_SHARE * _DRAWS))]
+        chosen = self._rng.choice(len(members_MD), round(_PLANTED_SHARE * _DRAWS))
+        leaked = members_MD[torch.from_numpy(chosen)]
         leaked = leaked + _PLANTED_NOISE * self._normal(*leaked.shape)
 
         def attack(known: Tensor) -> Attack:
@@ -208,7 +209,7 @@ class JointAuditor:
         optimizer = torch.optim.Adam(heads.requires_grad_().parameters(), _PLANTING_RATE)
         with torch.enable_grad():
             for _ in range(_PLANTING_STEPS):
-                drawn = self._rng.choice(len(self._members), count)
+                drawn = torch.from_numpy(self._rng.choice(len(self._members), count))
                 fake = _realness(heads, [one[drawn] for one in members])
                 loss = functional.relu(1 - _realness(heads, planted)) + functional.relu(1 + fake)
                 optimizer.zero_grad()

@@ -234,7 +234,7 @@ def _gaps_to_line(colors_N3: np.ndarray, value: int, ground: int) -> np.ndarray:
     brightness, own_N = (color_3 - ground_3) @ _LUMA, (colors_N3 - ground_3) @ _LUMA
     hues_K3 = np.outer((0.7, 0.4), color_3 - ground_3 - brightness)
     looks_K3 = (ground_3 + brightness + hues_K3).clip(0, WHITE)
-    gaps_N = np.linalg.norm(colors_N3[:, None] - looks_K3, axis=2).min(axis=1)
+    gaps_N: np.ndarray = np.linalg.norm(colors_N3[:, None] - looks_K3, axis=2).min(axis=1)
     return np.where(np.abs(own_N - brightness) < np.abs(own_N), gaps_N, np.inf)
 
 

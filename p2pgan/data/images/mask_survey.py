@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import reduce
 from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -193,8 +194,8 @@ def solids_of(values_HW: Values) -> tuple[tuple[int, int], ...]:
     """Returns the values of a soft mask's flat regions, each with its number of pixels."""
     high = low = channels_of(values_HW)
     for _ in range(2):  # down, and then across
-        high = np.maximum(np.maximum(high[:-2], high[1:-1]), high[2:]).swapaxes(0, 1)
-        low = np.minimum(np.minimum(low[:-2], low[1:-1]), low[2:]).swapaxes(0, 1)
+        high = reduce(np.maximum, [high[:-2], high[1:-1], high[2:]]).swapaxes(0, 1)
+        low = reduce(np.minimum, [low[:-2], low[1:-1], low[2:]]).swapaxes(0, 1)
     is_flat_HW = (high - low).max(axis=2) <= _FLAT_RANGE
     values, counts = np.unique(values_HW[1:-1, 1:-1][is_flat_HW], return_counts=True)
     found = _clusters(Counter(dict(zip(values.tolist(), counts.tolist(), strict=True))))

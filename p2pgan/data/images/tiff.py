@@ -191,7 +191,7 @@ def _frames(rules: Rules, stack: Any, file: IO[bytes]) -> list[Frame]:
     last = [axes.index(axis) for axis in "YXCS" if axis in axes]
     values = np.moveaxis(_decoded(stack, file), last, range(-len(last), 0))
     channels = math.prod(stack.shape[axis] for axis in last[2:])
-    images = values.reshape(-1, *sides, channels)
+    images: np.ndarray = values.reshape(-1, *sides, channels)
     notes: tuple[str, ...] = ()
     if page.photometric == _RGB and "C" not in axes and not rules.channels:
         images = images[..., :3]

@@ -361,7 +361,9 @@ def _is_mask(rules: Rules, file: ImageEntry, read: Callable[[], bytes]) -> bool:
             values = np.asarray(image if len(image.getbands()) == 1 else image.convert("L"))
             # JPEG blurs a mask's edges.
             is_stark = image.format == "JPEG" and ((values < 32) | (values > 223)).mean() > 0.97
-            _KNOWN_MASKS[key] = is_stark or len(np.unique(values)) <= min(32, values.size / 16)
+            _KNOWN_MASKS[key] = bool(is_stark) or len(np.unique(values)) <= min(
+                32, values.size / 16
+            )
     return _KNOWN_MASKS[key]
 
 

@@ -103,7 +103,7 @@ class Features:
     def __call__(self, images_BCHW: Tensor) -> list[Tensor]:
         """Returns the feature maps after each stage."""
         inputs = _channels_last(images_BCHW), *self._firsts[images_BCHW.shape[1]]
-        first = _FirstConvolution.apply(*inputs)  # type: ignore[no-untyped-call]
+        first = _FirstConvolution.apply(*inputs)
         stages = self._network.stages_after_first(first)
         return [maps * scale for maps, scale in zip(stages, _SCALES, strict=True)]
 

@@ -79,7 +79,7 @@ class RareLabels:
         for label in sorted(self.among(places)):
             columns, shown_M = [*self._columns[label]], self._shown[label]
             spreads, means = self._spreads_and_means(label)
-            rows = np.flatnonzero(shown_M[places])
+            rows = torch.from_numpy(np.flatnonzero(shown_M[places]))
             normals = torch.from_numpy(rng.standard_normal((len(rows), len(columns)), np.float32))
             values_MD[rows[:, None], columns] = means + spreads * normals
         return values_MD
@@ -87,13 +87,15 @@ class RareLabels:
     def _spreads_and_means(self, label: int) -> tuple[Tensor, Tensor]:
         """Returns those of a label's values at the site, where all patients count alike."""
         shown_M = self._shown[label]
-        values = self._values_MD[shown_M][:, [*self._columns[label]]]
+        values = self._values_MD[torch.from_numpy(shown_M)][:, [*self._columns[label]]]
         shares = image_shares(self._patients[shown_M])
         means = shares @ values
         return (shares @ (values - means).square()).sqrt(), means
 
     def _patients_with(self, label: int, places: np.ndarray) -> int:
-        return len(np.unique(self._patients[places[self._shown[label][places]]]))
+        is_shown = self._shown[label][places]
+        showing = places[is_shown]
+        return len(np.unique(self._patients[showing]))
 
 
 # --------------------------------------------------------------------------------------------------

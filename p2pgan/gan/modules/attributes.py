@@ -278,8 +278,7 @@ class _Restorer:
                 elif (new := self.value(old.get(key), pair, dotted_name(at, key))) is not old.get(
                     key
                 ):
-                    is_script = isinstance(part, torch.jit.ScriptModule)
-                    (setattr if is_script else object.__setattr__)(part, key, new)
+                    object.__setattr__(part, key, new)
                 elif key not in old and pair[0] == "plain":
                     object.__setattr__(part, key, None)
             for key, pair in gradients.items():
@@ -289,7 +288,7 @@ class _Restorer:
 
     def _table(self, table: Any, pairs: Mapping[str, Pair], prefix: str) -> None:
         for key, pair in pairs.items():
-            old = table[key] if key in table else None  # noqa: SIM401 - TorchScript has no `get`
+            old = table.get(key)
             if (new := self.value(old, pair, dotted_name(prefix, key))) is not old:
                 table[key] = new
 

@@ -51,10 +51,6 @@ def _package(value: object) -> str:
 
 def attributes_of(part: nn.Module) -> dict[str, Any]:
     """Returns a module's attributes that are neither parameters, buffers nor submodules."""
-    if isinstance(part, torch.jit.ScriptModule):
-        known = part._concrete_type.get_attributes()
-        names = [name for name in known if name[0] != "_" and name not in part._parameters]
-        return {name: getattr(part, name) for name in names if name not in part._buffers}
     is_torch = _package(part) == "torch"
     return {
         name: value

@@ -34,8 +34,6 @@ def copy_of[Module: nn.Module](task: Module) -> Module:
             continue
         if isinstance(one, Tensor) and not one.is_leaf:  # such as the weight of a spectral norm
             memo[id(one)] = one.detach().clone()
-        elif isinstance(one, torch.jit.ScriptModule):
-            memo = _script_copies(one) | memo  # a traced module comes before the one that it wraps
         elif isinstance(one, nn.Module) and (compiler := vars(one).get("dynamo_ctx")):
             memo[id(compiler)] = compiler  # with a copy, `torch.compile` would compile again
     for one in _viewed(parts):  # its own `__deepcopy__` would detach it from its views
@@ -95,24 +93,6 @@ def _viewed(parts: list[Any]) -> list[nn.Parameter]:
     users = Counter(one.untyped_storage().data_ptr() for one in dense)
     parameters = (one for one in dense if isinstance(one, nn.Parameter))
     return [one for one in parameters if users[one.untyped_storage().data_ptr()] > 1]
-
-
-def _script_copies(module: nn.Module) -> dict[int, Any]:
-    """Copies a TorchScript module, and returns its parts by the ids of the originals.
-
-    Its own `__deepcopy__` would turn parameters into tensors that no optimizer of the copy holds.
-    """
-    with torch.no_grad():
-        twin = copy.deepcopy(module)
-    copies: dict[int, Any] = {}
-    for old, new in zip(module.modules(), twin.modules(), strict=True):
-        copies[id(old)] = new
-        for name, one in old._parameters.items():
-            if one is not None:
-                parameter = nn.Parameter(getattr(new, name), one.requires_grad)
-                setattr(new, name, copies.setdefault(id(one), parameter))
-        copies |= {id(one): getattr(new, name) for name, one in old.named_buffers(recurse=False)}
-    return copies
 
 
 def _with_empty_cells(function: FunctionType) -> FunctionType:

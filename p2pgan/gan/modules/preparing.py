@@ -52,8 +52,6 @@ def for_training(module: nn.Module) -> nn.Module:
     module = getattr(module, "_orig_mod", module)
     if isinstance(module, nn.DataParallel | nn.parallel.DistributedDataParallel):
         return for_training(module.module)
-    if any(isinstance(part, torch.jit.ScriptModule) for part in module.modules()):
-        raise TypeError("TorchScript modules need a `p2pgan.Task`; or pass the original module")
     if any(t.is_complex() for t in (*module.parameters(), *module.buffers())):
         raise TypeError(
             "complex tensors are not supported; use `torch.view_as_complex` on real ones"

@@ -39,7 +39,7 @@ from p2pgan.gan.modules.contents import (
 )
 from p2pgan.gan.modules.copies import all_seeded, copy_of, in_training, reseed
 from p2pgan.gan.modules.model import Task, has
-from p2pgan.gan.modules.state import CPU, INTEGER_MAX, PRECISION, Entry, copied, entries_of, renewed
+from p2pgan.gan.modules.state import CPU, INTEGER_MAX, PRECISION, Entry, entries_of, renewed
 from p2pgan.gan.serialisation import unpacked
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.wording import names_text
@@ -77,12 +77,8 @@ def shared_entries(task: Task) -> tuple[Entry, ...]:
 
 
 def registered_entries(task: Task) -> tuple[Entry, ...]:
-    """Returns only the tensors of `state_dict`, which some stored runs have exchanged.
-
-    TorchScript's parameters then count as buffers.
-    """
-    has_script = any(isinstance(part, torch.jit.ScriptModule) for part in task.modules())
-    return tuple(_without_local(task, entries_of(copied(task) if has_script else task)))
+    """Returns only the tensors of `state_dict`, which some stored runs have exchanged."""
+    return tuple(_without_local(task, entries_of(task)))
 
 
 def _without_local(task: Task, entries: Iterable[Entry]) -> list[Entry]:

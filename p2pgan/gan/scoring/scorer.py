@@ -325,7 +325,7 @@ def _fast(network: Classifier) -> Classifier:
             layer = _Halving()
         folded.append(nn.ReLU(inplace=True) if isinstance(layer, nn.ReLU) else layer)
     network.convolutions = nn.Sequential(*folded).requires_grad_(False)
-    return network.to(memory_format=torch.channels_last)  # type: ignore[call-overload, no-any-return]
+    return network.to(memory_format=torch.channels_last)
 
 
 def _fill(network: nn.Module, path: Traversable, card: Card) -> None:

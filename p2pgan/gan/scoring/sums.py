@@ -125,7 +125,7 @@ class Sums:
                 at="sums of test images",
                 hint="choose another `score.scorer`, or set `score.shared=false`",
             )
-        return steps_P.astype(np.int64).astype(WORD).tobytes()
+        return np.asarray(steps_P.astype(np.int64), WORD).tobytes()
 
     @classmethod
     def decode(cls, data: bytes) -> Sums:

@@ -116,7 +116,8 @@ class _Plan:
         if half:
             config = self._config
             for span in self._poisson(config.partitions, config.partition_s, rng, 0.0):
-                side = [self._nodes[place] for place in rng.permutation(len(self._nodes))[:half]]
+                places = rng.permutation(len(self._nodes))[:half].tolist()
+                side = [self._nodes[place] for place in places]
                 yield self._outage("partition", side, span)
 
     def of_node(

@@ -373,7 +373,9 @@ class Matrix(Drawing, frozen=True):
                     "white" if tones_NN[row, column] > 0.45 else INK,
                 )
                 text = brief(float(f"{value:.2g}")) if value >= 1000 else f"{round(value, 2):.3g}"
-                axes.text(column, row, text, color=ink, ha="center", va="center", fontsize=6.5)
+                axes.text(
+                    int(column), int(row), text, color=ink, ha="center", va="center", fontsize=6.5
+                )
         for axis in (axes.xaxis, axes.yaxis):
             name_ticks(axis, [short(name, 12) for name in self.ids], 16)
         axes.tick_params("x", rotation=90 * (max(map(len, self.ids)) > 2))

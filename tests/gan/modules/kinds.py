@@ -5,7 +5,6 @@ The task notes what each step got and gave, so that a plain loop can repeat a no
 
 import collections
 import copy
-import warnings
 
 import numpy as np
 import torch
@@ -159,16 +158,9 @@ class Counting(nn.Linear):
         return nn.functional.linear(x, self.weight, self.bias) + 0.01 * self.calls
 
 
-class Scripted(Plain):
+class Counted(Plain):
     def build(self):
-        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-            self.net = torch.jit.script(Counting())
-
-
-class Traced(Plain):
-    def build(self):
-        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-            self.net = torch.jit.trace(nn.Sequential(self.net), torch.ones(1, WIDTH))
+        self.net = Counting()
 
 
 class Lazy(Plain):
