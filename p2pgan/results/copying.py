@@ -271,7 +271,8 @@ class CopyCheck:
     def _new_patients(self) -> tuple[Labels, np.ndarray]:
         """Returns each held-out image's patient, and a mask of those that are no duplicates."""
         held_out = held_out_patients(self.data)
-        return held_out, np.isin(held_out, held_out[self._tests[self._are_distinct[1].numpy()]])
+        distinct = self._tests[self._are_distinct[1].numpy()]
+        return held_out, np.isin(held_out, held_out[distinct])
 
     def _chance_of_preference(self, space: str, threshold: float) -> float:
         """Repeats the search among training and held-out images together.

@@ -198,7 +198,8 @@ def memorisation(
     count = count or usual
     images = np.concatenate([part for _, part in sampler.labelled({None: count})])
     order = independent_tests(data, np.random.default_rng(abs(sampler.seed)))
-    tests = to_float(data.test_images[np.sort(order[: max(count, usual)])])
+    chosen = np.sort(order[: max(count, usual)])
+    tests = to_float(data.test_images[chosen])
     return Memorisation(neighbors(images), neighbors(tests), training)
 
 

@@ -75,7 +75,9 @@ class Rows:
         latest["record"] = BEFORE
         last = np.full(nodes, -1)
         last[rows["node"]] = np.arange(len(rows))
-        latest[last >= 0] = rows[last[last >= 0]]
+        has_row = last >= 0
+        places = last[has_row]
+        latest[has_row] = rows[places]
         return latest
 
     def settle(self) -> None:

@@ -233,7 +233,8 @@ class Examples:
         order = np.argsort(self.patients[places], kind="stable")
         patients = self.patients[places[order]]
         ranks = np.arange(len(order)) - np.searchsorted(patients, patients)
-        chosen: np.ndarray = places[order[np.lexsort((order, ranks))[:most]]]
+        first = np.lexsort((order, ranks))[:most]
+        chosen: np.ndarray = places[order][first]
         return chosen
 
     def evenly_by_patient(self, rng: np.random.Generator, count: int, least: int) -> np.ndarray:
