@@ -228,6 +228,18 @@ def split_doubt(run: Run, node: str, data: Dataset, *, is_given: bool = False) -
     return next((doubt for doubt in (UNKNOWN, CHANGED) if doubt in doubts), "")
 
 
+def has_all_images(run: Run, node: str, data: Dataset) -> bool:
+    """Whether `data` has each site's images as they were trained on.
+
+    It may have more, such as those of a site that has withdrawn and whose record is erased.
+    """
+    if not (stored := stored_splits(run.directory)):
+        return not split_doubt(run, node, data)
+    return all(
+        any(not _doubt(split, [site], is_given=False) for split in data.splits) for site in stored
+    )
+
+
 def _doubt(split: Split, stored: Sequence[Split], *, is_given: bool) -> str:
     own = [one for one in stored if split.tests <= one.tests or split.training == one.training]
     if any(split.tests <= one.tests and one.training in ("", split.training) for one in own):

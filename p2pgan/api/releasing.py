@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from p2pgan.api.evaluation import Evaluation, split_doubt, warn_if_changed
+from p2pgan.api.evaluation import Evaluation, has_all_images, warn_if_changed
 from p2pgan.api.generators import Choice, warn_if_unfinished
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import CheckpointError, ConfigError, DataError, RecordError, unknown_name
@@ -22,7 +22,6 @@ from p2pgan.gan.sampler import Sampler
 from p2pgan.pixels import Floats, ImagesU8, to_uint8
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.fingerprint import digest_of
-from p2pgan.plan.splits import stored_splits
 from p2pgan.record.schema import Problem
 from p2pgan.results.audited_sites import all_parts
 from p2pgan.results.best_node import taken
@@ -73,7 +72,7 @@ class LastCheck:
 
 def _are_same(a: Dataset, b: Dataset) -> bool:
     compared = attrgetter("images", "test_images", "patients", "test_patients")
-    return all(map(np.array_equal, compared(a), compared(b), strict=False))
+    return all(map(np.array_equal, compared(a), compared(b), strict=True))
 
 
 def examined(run: Run, nodes: list[str], compare: Compare, *, accept_leak: bool) -> Finding:
@@ -96,17 +95,11 @@ def examined(run: Run, nodes: list[str], compare: Compare, *, accept_leak: bool)
     if check is not None and copies:
         raise _copying(run, check)
     # A problem without nodes is about the images of an earlier run, which were not compared.
-    unrefuted = [one for one in nearing if not (one.nodes and _has_all_images(run, nodes, check))]
+    is_cleared = bool(nearing) and check is not None and has_all_images(run, nodes[0], check.data)
+    unrefuted = [one for one in nearing if not (one.nodes and is_cleared)]
     if unrefuted and audits != {"no leak found"}:
         raise _refusal(run, f"this generator may copy training images: {unrefuted[0].text}")
     return Finding(check, copies)
-
-
-def _has_all_images(run: Run, nodes: list[str], check: CopyCheck | None) -> bool:
-    """Whether `check` has every site's images as they were trained on, and so can clear the run."""
-    if check is None or split_doubt(run, nodes[0], check.data):
-        return False
-    return len(check.data.splits) >= len(stored_splits(run.directory))
 
 
 def _tuning_checks(run: Run, nodes: list[str], *, accept_leak: bool) -> list[CopyCheck]:
