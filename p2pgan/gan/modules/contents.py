@@ -1,10 +1,11 @@
 """Lists what a user's module holds: attributes, settings, and the objects behind them."""
 
 import sys
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from types import FunctionType, ModuleType, SimpleNamespace
+from functools import partial
+from types import FunctionType, MemberDescriptorType, ModuleType, SimpleNamespace
 from typing import Any, Final
 
 import torch
@@ -73,8 +74,30 @@ HOOKS: dict[str, Callable[..., Any]] = {
 }
 
 
-def reachable(value: Any, seen: set[int]) -> Iterator[Any]:
-    """Yields every object that is reachable through attributes, containers, hooks and closures."""
+def slots_of(value: object) -> dict[str, Any]:
+    """Returns the attributes that an object keeps in `__slots__`."""
+    kinds = [kind for kind in type(value).__mro__ if "__slots__" in vars(kind)]
+    members = [one for kind in kinds for one in vars(kind).items()]
+    names = [name for name, one in members if isinstance(one, MemberDescriptorType)]
+    return {name: getattr(value, name) for name in names if hasattr(value, name)}
+
+
+def hidden_in(value: object) -> list[Any]:
+    """Returns what an object holds besides its `__dict__` and the items of a sequence or dict."""
+    if isinstance(value, partial):
+        return [value.func, value.args, value.keywords]
+    if isinstance(value, defaultdict):
+        return [value.default_factory]
+    return [*(value if isinstance(value, set) else slots_of(value).values())]
+
+
+def reachable(
+    value: Any, seen: set[int], more: Callable[[Any], list[Any]] = lambda _: []
+) -> Iterator[Any]:
+    """Yields every object that is reachable through attributes, containers, hooks and closures.
+
+    `more` names further objects that one holds.
+    """
     if id(value) in seen or isinstance(value, type | ModuleType | str | float | int):
         return
     seen.add(id(value))
@@ -91,8 +114,8 @@ def reachable(value: Any, seen: set[int]) -> Iterator[Any]:
         inner = [*(value.values() if isinstance(value, dict) else value)]
     elif type(value).__module__ != "logging":
         inner = [*getattr(value, "__dict__", {}).values()]
-    for one in inner:
-        yield from reachable(one, seen)
+    for one in (*inner, *more(value)):
+        yield from reachable(one, seen, more)
 
 
 def lazy_buffers(module: nn.Module) -> dict[int, object]:

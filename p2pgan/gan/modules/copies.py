@@ -8,9 +8,10 @@ import copy
 import operator
 import random
 import zlib
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from types import CellType, FunctionType
 from typing import Any, Final
 
@@ -19,13 +20,13 @@ import torch
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
-from p2pgan.gan.modules.contents import HOOKS, lazy_buffers, reachable
+from p2pgan.gan.modules.contents import HOOKS, hidden_in, lazy_buffers, reachable, slots_of
 from p2pgan.gan.modules.state import CPU, seeded
 
 
 def copy_of[Module: nn.Module](task: Module) -> Module:
     """Returns a deep copy whose hooks and closures refer to the copy."""
-    parts = [*reachable(task, set())]
+    parts = [*reachable(task, set(), hidden_in)]
     functions = [one for one in parts if isinstance(one, FunctionType)]
     memo: dict[int, Any] = {id(one): _with_empty_cells(one) for one in functions}
     memo |= lazy_buffers(task)
@@ -75,6 +76,18 @@ def _twin(value: Any, memo: dict[int, Any]) -> Any:
 
 def _replace_functions(holder: Any, memo: dict[int, Any]) -> None:
     """Puts the copies of functions into a copied object, since `deepcopy` never looks them up."""
+    if isinstance(holder, partial):
+        state = _twin(holder.func, memo), _twin(holder.args, memo), holder.keywords, vars(holder)
+        holder.__setstate__(state)  # type: ignore[attr-defined]
+    elif isinstance(holder, defaultdict):
+        holder.default_factory = _twin(holder.default_factory, memo)
+    elif isinstance(holder, set):
+        members = [_twin(member, memo) for member in holder]
+        holder.clear()
+        holder.update(members)
+    for name, value in slots_of(holder).items():
+        if isinstance(value, FunctionType | tuple):
+            object.__setattr__(holder, name, _twin(value, memo))
     if isinstance(holder, list | deque):
         places: Any = enumerate(holder)
     else:

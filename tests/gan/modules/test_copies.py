@@ -1,6 +1,8 @@
 """The copy of a user's task trains as the original would, and leaves that alone."""
 
-from collections import OrderedDict, deque, namedtuple
+from collections import OrderedDict, defaultdict, deque, namedtuple
+from dataclasses import dataclass
+from functools import partial
 from types import SimpleNamespace
 
 import torch
@@ -21,6 +23,12 @@ def test_closures_and_default_arguments_refer_to_the_copy():
 
 Pair = namedtuple("Pair", "other held")
 
+
+@dataclass(slots=True, frozen=True)
+class Slotted:
+    held: object
+
+
 HOLDERS = [
     (lambda held: [0, held], lambda holder: holder[1]),
     (lambda held: (0, held), lambda holder: holder[1]),
@@ -28,24 +36,34 @@ HOLDERS = [
     (lambda held: deque([held]), lambda holder: holder[0]),
     (lambda held: OrderedDict(held=held), lambda holder: holder["held"]),
     (lambda held: SimpleNamespace(held=held), lambda holder: holder.held),
+    (Slotted, lambda holder: holder.held),
+    (lambda held: partial(print, held), lambda holder: holder.args[0]),
+    (lambda held: partial(print, end=held), lambda holder: holder.keywords["end"]),
+]
+
+CALLERS = [
+    (lambda function: function, lambda holder: holder()),
+    (partial, lambda holder: holder()),
+    (defaultdict, lambda holder: holder["missing"]),
+    (lambda function: {function}, lambda holder: next(iter(holder))()),
 ]
 
 
-@given(st.lists(st.sampled_from(HOLDERS), max_size=4))
-def test_a_closure_refers_to_the_copy_wherever_it_is_held(holders):
-    def closure_of(module):
+@given(st.lists(st.sampled_from(HOLDERS), max_size=4), st.sampled_from(CALLERS))
+def test_a_closure_refers_to_the_copy_wherever_it_is_held(holders, caller):
+    def result_of(module):
         found = module.held
         for _, take in reversed(holders):
             found = take(found)
-        return found
+        return caller[1](found)
 
     task = nn.Linear(1, 1)
-    task.held = lambda: task
+    task.held = caller[0](lambda: task)
     for put, _ in holders:
         task.held = put(task.held)
     own = copy_of(task)
-    assert closure_of(own)() is own
-    assert closure_of(task)() is task
+    assert result_of(own) is own
+    assert result_of(task) is task
 
 
 def test_hooks_that_are_closures_refer_to_the_copy():
