@@ -14,6 +14,7 @@ import linecache
 import logging
 import sys
 import warnings
+from collections import namedtuple
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
@@ -49,7 +50,13 @@ def code_objects(code: CodeType) -> Iterator[CodeType]:
 LIBRARIES: Final = {*sys.stdlib_module_names, "torch", "numpy", "scipy", "networkx", "p2pgan"}
 """Packages that are represented by name, even if the user passes one of their functions."""
 
-IGNORED_FIELDS: Final = {"annotation", "returns", "type_comment", "type_params", "ctx", "kind"}
+IGNORED_FIELDS: Final = {
+    *("annotation", "returns", "type_comment", "type_params"),
+    *("ctx", "kind", "is_lazy"),
+}
+
+_TUPLE_FIELD: Final = type(vars(namedtuple("Named", "field"))["field"])
+"""The type of a named tuple's fields, whose module differs between versions of Python."""
 
 _UNKNOWN: Final = object()
 
@@ -165,6 +172,8 @@ class CodeReader:
 def _package(value: object) -> str:
     while isinstance(value, partial):
         value = value.func
+    if value is _TUPLE_FIELD or type(value) is _TUPLE_FIELD:
+        return "_collections"
     if isinstance(value, FunctionType):  # a wrapper has the `__module__` of what it wraps
         name = value.__globals__.get("__name__")
     else:

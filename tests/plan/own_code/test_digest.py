@@ -109,3 +109,18 @@ def test_functions_without_source_are_told_apart():
 
 def test_the_text_is_the_same_in_every_process_and_version_of_python(tmp_path):
     assert code_text(loaded(tmp_path / "a.py", FILE)) == "adc40509e8f745b22096674aea16df6c"
+
+
+WITH_IMPORTS = """
+import typing
+class Point(typing.NamedTuple):
+    x: int = 1
+def f(outputs):
+    import math
+    from math import e
+    return Point(math.pi * e * outputs)
+"""
+
+
+def test_imports_and_named_tuples_have_the_text_that_python_3_11_gave_them(tmp_path):
+    assert code_text(loaded(tmp_path / "a.py", WITH_IMPORTS)) == "2321d73dcc0b7960935726206cc0c1eb"
