@@ -26,6 +26,18 @@ _LEFT_THERE: Final = ("lost+found", ".new.*.part", LOCK_FILE)
 lock, which counts only while it is held."""
 
 
+def is_file(path: Path) -> bool:
+    """Whether a stored file is there. Unlike `Path.is_file`, it never takes an error for a no.
+
+    Raises:
+        OSError: if the disk cannot tell. A run must not then begin anew, or forget spent privacy.
+    """
+    try:
+        return stat.S_ISREG(path.stat().st_mode)
+    except FileNotFoundError, NotADirectoryError:
+        return False
+
+
 def entries_of(folder: Path) -> list[Path]:
     """Returns the files and folders because of which a folder is not empty."""
     return [path for path in folder.iterdir() if not any(map(path.match, _LEFT_THERE))]

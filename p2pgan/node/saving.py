@@ -15,7 +15,7 @@ from torch import Tensor
 from p2pgan.compression.formats import numbers, words
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError
-from p2pgan.files import Reached, inherit_privacy, unwatched, write_atomic
+from p2pgan.files import Reached, inherit_privacy, is_file, unwatched, write_atomic
 from p2pgan.gan import privacy
 from p2pgan.gan.checkpoint import Checkpoint, Memory, about_of, encode, load
 from p2pgan.gan.model import Model
@@ -79,7 +79,7 @@ class Resumption:
         Raises:
             CheckpointError: if checkpoints exist and none is usable.
         """
-        if not path.is_file() and not previous_of(path).is_file():
+        if not is_file(path) and not is_file(previous_of(path)):
             return None
         try:
             return cls.read(path, model)
@@ -119,7 +119,7 @@ class Resumption:
 
 def _with_way_out(error: CheckpointError, path: Path) -> CheckpointError:
     """Adds a hint on how to start over to the error for an unreadable checkpoint."""
-    files = " and ".join(str(file) for file in (path, previous_of(path)) if file.is_file())
+    files = " and ".join(str(file) for file in (path, previous_of(path)) if is_file(file))
     hints = [error.hint] if error.hint else []
     return error.changed(hint="; ".join([*hints, f"move {files} away to start over"]))
 
@@ -190,7 +190,7 @@ def _write(folder: Path, iterations: int, png: bytes) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     for number in itertools.count(1):
         path = folder / (f"{iterations}.png" if number == 1 else f"{iterations}-{number}.png")
-        if not path.exists():
+        if not is_file(path):
             try:
                 path.write_bytes(png)
             except OSError:  # a full disk leaves an empty file
@@ -270,7 +270,7 @@ class Ledger:
             write_atomic(path, words(release), CheckpointError)
             self.spend(1)
             self._before, self._used, self._booked = read_ledger(self._path), 0, 0
-        if not path.is_file() or path.stat().st_size != 4 * len(release):
+        if not is_file(path) or path.stat().st_size != 4 * len(release):
             message = (
                 "the file with this node's differentially private statistics is missing or damaged"
             )
@@ -328,7 +328,7 @@ def ledger_of(plan: Plan, node: str, checkpoint: Path) -> Ledger | None:
             that file or the record of a guarantee exists.
     """
     path = ledger_beside(checkpoint)
-    if not plan.config.privacy.is_on and (path.is_file() or stored(path.parent)):
+    if not plan.config.privacy.is_on and (is_file(path) or stored(path.parent)):
         message = "this node was trained with differential privacy and cannot resume without it"
         raise CheckpointError(
             message=message, at=str(path), hint="resume without `privacy.noise=0`"

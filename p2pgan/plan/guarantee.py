@@ -16,6 +16,7 @@ from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import DATASETS, Dataset
 from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.files import is_file
 from p2pgan.gan.privacy import Spending
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.reader import read
@@ -144,10 +145,8 @@ def stored(folder: Path) -> Guarantee | None:
         CheckpointError: if it cannot be read.
     """
     path = folder / NAME
-    if not path.is_file():
-        return None
     try:
-        return msgspec.json.decode(path.read_bytes(), type=Guarantee)
+        return msgspec.json.decode(path.read_bytes(), type=Guarantee) if is_file(path) else None
     except (OSError, msgspec.DecodeError) as error:
         raise CheckpointError(
             message=f"cannot read the record of the privacy guarantee: {error}",
@@ -168,10 +167,8 @@ def read_ledger(path: Path) -> list[Spending]:
     Raises:
         CheckpointError: if it cannot be read.
     """
-    if not path.is_file():
-        return []
     try:
-        return msgspec.json.decode(path.read_bytes(), type=list[Spending])
+        return msgspec.json.decode(path.read_bytes(), type=list[Spending]) if is_file(path) else []
     except (OSError, msgspec.DecodeError) as error:
         raise CheckpointError(
             message=f"cannot read the file that records the node's spent privacy budget: {error}",
@@ -189,7 +186,7 @@ def has_open_start(log: Path) -> bool:
 
 def logged_settings(logs: Iterable[Path], table: str) -> Iterator[dict[str, Any]]:
     """Yields one table of the settings of each start in `logs`."""
-    for log in filter(Path.is_file, logs):
+    for log in filter(is_file, logs):
         for record in read(log):
             if isinstance(record.body, RunStarted):
                 yield record.body.config.get(table, {})

@@ -20,6 +20,7 @@ from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.memory import Stream
 from p2pgan.data.partition import BatchSampler, poisoned
 from p2pgan.errors import CheckpointError
+from p2pgan.files import is_file
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
 from p2pgan.gan.hardware import Hardware
@@ -82,7 +83,7 @@ class LoadedPlan(Plan):
         """Makes scores and samples use the local states of a `Task` in these nodes' checkpoints."""
 
         def read(path: Path) -> bytes:
-            return load(path, self.model).local if path.is_file() else b""
+            return load(path, self.model).local if is_file(path) else b""
 
         if self.model.step == "own":
             self.local_states.update({n: partial(read, path) for n, path in checkpoints.items()})
@@ -204,7 +205,7 @@ class LoadedPlan(Plan):
             hint = f"give the path of a checkpoint file, such as {example}"
             if about_of(path) is not None:
                 hint = "copy `model`, `classes` and `train.conditional` from its run's `run.toml`"
-            elif path.is_file():
+            elif is_file(path):
                 hint = error.hint or hint
             raise error.changed(at=f"--from {path}", hint=hint) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}

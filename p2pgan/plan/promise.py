@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.errors import CheckpointError, ConfigError
-from p2pgan.files import write_atomic
+from p2pgan.files import is_file, write_atomic
 from p2pgan.plan.guarantee import NAME, Guarantee, has_open_start, promised, stored
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
@@ -91,7 +91,7 @@ def shared_sums(plan: Plan, node: str, folder: Path) -> bytes:
         return plan.sums(node)
     scorer = repr((plan.scorer_name, plan.scoring.scorer.features))
     path = folder / SUMS_FILES.replace("*", hashlib.sha256(scorer.encode()).hexdigest()[:8])
-    if not path.is_file():
+    if not is_file(path):
         write_atomic(path, plan.sums(node), CheckpointError)
     try:
         return path.read_bytes()

@@ -16,7 +16,7 @@ import msgspec
 from p2pgan.data.datasets import Split
 from p2pgan.data.images.cache import private
 from p2pgan.errors import RecordError
-from p2pgan.files import made_whole
+from p2pgan.files import is_file, made_whole
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory
 
@@ -53,7 +53,7 @@ def record_split(plan: LoadedPlan, node: str | None, directory: RunDirectory) ->
         return
     folder = directory.path if node is None else directory.checkpoint(node).parent
     earlier = _sites(folder / NAME)
-    has_trained = node is not None and directory.checkpoint(node).is_file()
+    has_trained = node is not None and is_file(directory.checkpoint(node))
     if has_trained and not earlier:
         return
     sites = []
@@ -96,7 +96,7 @@ def forget_split(directory: RunDirectory, node: str) -> None:
 
 
 def _sites(path: Path) -> list[_Site]:
-    if not path.is_file():
+    if not is_file(path):
         return []
     try:
         content = path.read_bytes()

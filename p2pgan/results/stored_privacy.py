@@ -8,6 +8,7 @@ import msgspec
 
 from p2pgan.data.datasets import DATASETS
 from p2pgan.errors import ConfigError, DataError
+from p2pgan.files import is_file
 from p2pgan.gan.privacy import epsilon
 from p2pgan.plan import guarantee
 from p2pgan.plan.guarantee import Guarantee, Unit
@@ -66,7 +67,7 @@ def guarantee_here(run: Run) -> Guarantee | None:
             continue
         if spent:
             known.append(_unrecorded(run, epsilon(spent, run.config.privacy.delta), folder.name))
-        elif directory.checkpoint(folder.name).is_file() and not guarantee.stored(directory.path):
+        elif is_file(directory.checkpoint(folder.name)) and not guarantee.stored(directory.path):
             return None
     is_unrecorded = run.config.privacy.is_on and not any(known)
     if is_unrecorded and (logged := logged_epsilon(run.config, directory)):

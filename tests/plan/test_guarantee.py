@@ -270,7 +270,12 @@ def test_a_directory_has_its_weakest_guarantee_and_none_if_a_node_trained_withou
         ("privacy.json", _guarantee.read_ledger),
     ],
 )
-def test_a_damaged_record_is_not_taken_for_a_missing_one(tmp_path, name, read):
-    (tmp_path / name).write_text("{")
+@pytest.mark.parametrize(
+    "damage",
+    [lambda path: path.write_text("{"), lambda path: path.symlink_to(path)],
+    ids=["cut short", "out of reach"],
+)
+def test_a_damaged_record_is_not_taken_for_a_missing_one(tmp_path, name, read, damage):
+    damage(tmp_path / name)
     with pytest.raises(CheckpointError, match="cannot read"):
         read(tmp_path / name)

@@ -19,6 +19,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.errors import ConfigError
+from p2pgan.files import is_file
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.players import follow_round
 from p2pgan.gan.scoring.quality import FIGURES, Quality
@@ -176,7 +177,7 @@ class Lockstep(Simulation):
         """Starts from any statistics that are saved, since new noise would spend ε again."""
         plan = self.plan
         for generator_V, index in zip(self.cohort.vectors["G"], self.rank.own, strict=True):
-            if (path := self.directory.checkpoint(plan.nodes[index])).is_file():
+            if is_file(path := self.directory.checkpoint(plan.nodes[index])):
                 generator_V.copy_(load(path, plan.model).generator)
 
     @property

@@ -21,7 +21,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE
 from p2pgan.errors import CheckpointError, ConfigError, RankLostError
-from p2pgan.files import made_whole, remove_parts, with_room, write_atomic
+from p2pgan.files import is_file, made_whole, remove_parts, with_room, write_atomic
 from p2pgan.mixing.algorithms import SystemName
 from p2pgan.plan import start
 from p2pgan.plan.components import Clock
@@ -109,7 +109,7 @@ def opened(
     """
     at = str(directory.state)
     way_out = "to start a new run from the saved networks, use `--from CHECKPOINT`"
-    if not directory.state.is_file():
+    if not is_file(directory.state):
         raise CheckpointError(
             message="cannot resume: the run has no saved state to continue from",
             at=at,
@@ -170,7 +170,7 @@ def repeated_steps(simulation: Simulation) -> int:
         CheckpointError: if their record cannot be read.
     """
     path = simulation.directory.path / _NAME
-    if not path.is_file():
+    if not is_file(path):
         return 0
     try:
         return max(0, msgspec.json.decode(path.read_bytes(), type=int) - simulation.iterations)
@@ -327,7 +327,7 @@ class _Run:
         engine = directory.read_run_toml().get("engine", {})
         saves_by_time = engine.get("resumable") and engine.get("checkpoint_s")
         saved = (directory.state, directory.summary, *map(directory.checkpoint, plan.nodes))
-        if saves_by_time and not any(path.exists() for path in saved):
+        if saves_by_time and not any(is_file(path) for path in saved):
             # The run ended before its first checkpoint, so it starts over.
             return Head(ranks=link.count, data="", records=0, wall_s=0, samples=[])
         with opened(directory, plan, link.rank, link.count) as (head, pieces):
