@@ -15,7 +15,8 @@ import re
 import sys
 import sysconfig
 import traceback
-from collections.abc import Iterator
+from annotationlib import Format
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import ModuleType
@@ -245,6 +246,11 @@ def _is_offered(module: ModuleType, value: object) -> bool:
     if inspect.isfunction(value):
         return value.__module__ == module.__name__
     return type(value).__module__.startswith(f"{_PACKAGE.name}.")
+
+
+def signature_of_code(function: Callable[..., object]) -> inspect.Signature:
+    """Returns a user's function's signature, whose annotations may name what is never imported."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
 
 
 def defined_at(value: object) -> str:

@@ -80,7 +80,7 @@ class Comparison:
             if place.summary.is_file()
         }
 
-    def plot(self, name: str | None = None) -> Figure:
+    def plot(self, name: str | None = None) -> "Figure":  # noqa: UP037 - `inspect.signature` would look the name up
         """Returns the figure `name`, a key of `figures`; by default the score curves."""
         from p2pgan.views.run_figures import file_figure
 

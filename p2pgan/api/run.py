@@ -519,7 +519,7 @@ class Run:
         with self._real(data) as place:
             return self._evaluation(samples, place, node, everybody=everybody).copies(path)
 
-    def plot(self) -> Figure:
+    def plot(self) -> "Figure":  # noqa: UP037 - `inspect.signature` would look the name up
         """Returns a figure of score curves and samples, to show in a notebook or `savefig`.
 
         Like `sample`, it leaves out copies of training images, and any generator that copies.

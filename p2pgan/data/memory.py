@@ -8,6 +8,7 @@ import copy
 import hashlib
 import itertools
 import secrets
+import sys
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import suppress
@@ -119,7 +120,11 @@ def _spare(source: Any) -> Any:
 def _own_copy(loader: DataLoader[Any]) -> DataLoader[Any]:
     """Copies `loader`, keeping its data set but not sharing its random generator or workers."""
     kept = {id(one): one for one in (loader.dataset, loader.collate_fn, loader.worker_init_fn)}
-    return copy.deepcopy(loader, kept | {id(loader._iterator): None})
+    own = copy.deepcopy(loader, kept | {id(loader._iterator): None})
+    if own.num_workers and own.multiprocessing_context is None and sys.platform == "linux":
+        # Unlike Python's default, a fork needs no pickle of the lambdas or a notebook's classes.
+        own.multiprocessing_context = "fork"
+    return own
 
 
 class _Indices(Sequence[int]):

@@ -16,6 +16,7 @@ import re
 import zipfile
 import zlib
 from collections.abc import Iterator
+from compression import zstd
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -29,7 +30,10 @@ SUFFIXES: Final = (".gz", ".bz2", ".xz", ".zip")
 HEAD_BYTES: Final = 65_536
 """The number of leading bytes used to detect a file's format; longer than a first line."""
 
-BROKEN: Final = (zlib.error, lzma.LZMAError, zipfile.BadZipFile, UnicodeError, RuntimeError)
+BROKEN: Final = (
+    *(zlib.error, lzma.LZMAError, zstd.ZstdError, zipfile.BadZipFile),
+    *(UnicodeError, RuntimeError),
+)
 """Errors that decompressors raise besides `OSError`. `RuntimeError` means a password or an unknown
 compression method."""
 

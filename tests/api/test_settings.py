@@ -84,3 +84,10 @@ def test_a_users_script_passes_strict_mypy(tmp_path):
     command = [sys.executable, "-m", "mypy", "--config-file", config, script]
     done = subprocess.run(command, cwd=make_settings.PACKAGE.parent, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_every_public_function_and_method_has_a_signature():
+    public = [getattr(p2pgan, name) for name in p2pgan.__all__]
+    members = [one for kind in filter(inspect.isclass, public) for one in vars(kind).values()]
+    signatures = [*map(inspect.signature, filter(inspect.isfunction, public + members))]
+    assert inspect.signature(p2pgan.Run.plot) in signatures

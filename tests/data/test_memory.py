@@ -1,10 +1,13 @@
 """Images in memory keep their labels, and live as long as they are referred to."""
 
+import sys
+
 import pytest
+from torch.utils.data import DataLoader
 
 from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.images.arrays import ArrayPart
-from p2pgan.data.memory import held, hold
+from p2pgan.data.memory import Stream, held, hold
 from p2pgan.errors import DataError
 from tests.api.given import pixels
 
@@ -34,3 +37,11 @@ def test_images_are_freed_with_their_last_user():
     del found
     with pytest.raises(DataError, match="at `memory:"):
         held(name)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, workers are never forks")
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")
+def test_a_loader_with_workers_may_hold_a_lambda():
+    loader = DataLoader(range(4), 2, num_workers=1, collate_fn=lambda batch: sum(batch))
+    assert [*Stream(loader).loader(2)] == [1, 5]
+    assert loader.multiprocessing_context is None

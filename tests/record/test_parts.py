@@ -113,9 +113,9 @@ def test_nothing_is_lost_or_doubled_whatever_happens_between_two_looks(tmp_path_
     assert taken == written[: written.rfind(b"\n") + 1]
 
 
-def zipped(data):
+def zipped(data, method=zipfile.ZIP_DEFLATED):
     file = io.BytesIO()
-    with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED) as archive:
+    with zipfile.ZipFile(file, "w", method) as archive:
         archive.writestr("events.jsonl", data)
     return file.getvalue()
 
@@ -162,6 +162,14 @@ def test_a_record_counts_once_before_and_after_its_line_end(log):
         log.write_bytes(data[:end])
         seen += follower.poll()
     assert seen == list(read(log))
+
+
+@pytest.mark.parametrize("method", [zipfile.ZIP_DEFLATED, zipfile.ZIP_LZMA, zipfile.ZIP_ZSTANDARD])
+def test_a_damaged_zip_file_is_refused_whatever_its_compression(log, method):
+    whole, start = zipped(log.read_bytes(), method), 30 + len("events.jsonl")
+    log.write_bytes(whole[: start + 4] + 20 * b"\xff" + whole[start + 24 :])
+    with pytest.raises(RecordError):
+        list(read(log))
 
 
 def test_a_file_that_is_cut_short_says_so(log, caplog):

@@ -7,7 +7,6 @@ the names of the user's classes and all weights are left out.
 """
 
 import hashlib
-import inspect
 import itertools
 import math
 import warnings
@@ -55,7 +54,7 @@ from p2pgan.gan.modules.preparing import (
 from p2pgan.gan.modules.state import copied, entries_of, seeded, values_of
 from p2pgan.gan.modules.trial import trial_inputs
 from p2pgan.types import Net
-from p2pgan.user_code import Brought, blamed, own_name
+from p2pgan.user_code import Brought, blamed, own_name, signature_of_code
 
 READS: Final = frozenset({"item", "tolist", "numpy", "nonzero", "__bool__", "__float__", "__int__"})
 """Calls that read tensor values. Tracing stops there, as later steps may depend on the weights."""
@@ -132,7 +131,7 @@ class _Steps(TorchFunctionMode):
 
 def _layer(layer: nn.Module) -> str:
     kind: Any = next(k for k in type(layer).__mro__ if k.__module__.startswith("torch."))
-    own = {name: vars(layer).get(name) for name in inspect.signature(kind.__init__).parameters}
+    own = {name: vars(layer).get(name) for name in signature_of_code(kind.__init__).parameters}
     return f"{kind.__name__}({', '.join(_unusual(kind.__init__, own))})"
 
 
@@ -140,7 +139,7 @@ def _unusual(function: Callable[..., Any], given: Mapping[str, Any]) -> list[str
     """Returns `name=value` for each argument that has a plain, non-default value."""
     usual: dict[str, str] = {}
     with suppress(ValueError, TypeError):  # built-in functions have no signature
-        usual = {n: _plain(p.default) for n, p in inspect.signature(function).parameters.items()}
+        usual = {n: _plain(p.default) for n, p in signature_of_code(function).parameters.items()}
     texts = {name: _plain(value) for name, value in given.items() if name not in WITHOUT_EFFECT}
     return [f"{name}={text}" for name, text in texts.items() if text not in ("", usual.get(name))]
 
@@ -188,7 +187,7 @@ def _with_targets(loss: Any) -> Any:
     if loss is None or isinstance(loss, nn.Module):
         return loss
     try:
-        inspect.signature(loss).bind("outputs", "targets")
+        signature_of_code(loss).bind("outputs", "targets")
     except TypeError:
         return lambda outputs, _: loss(outputs)
     except ValueError:  # PyTorch's built-in functions have no signature

@@ -1,6 +1,5 @@
 """Infers the inputs, outputs and behavior of a user's modules by running them on trial inputs."""
 
-import inspect
 import math
 import warnings
 from collections.abc import Callable, Mapping, Sequence
@@ -20,7 +19,7 @@ from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits, chain_of
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.state import copied, seeded, tensors_of, values_of
 from p2pgan.text.wording import names_text
-from p2pgan.user_code import blamed, defined_at
+from p2pgan.user_code import blamed, defined_at, signature_of_code
 
 BATCH: Final = 8
 """The batch size of a trial. Common group sizes of mini-batch statistics divide it."""
@@ -346,7 +345,7 @@ def _first_that_runs(
 
 def _arguments(module: nn.Module) -> tuple[list[str], int]:
     """Returns the names of `forward`'s positional arguments, and how many are required."""
-    every = inspect.signature(module.forward).parameters.values()
+    every = signature_of_code(module.forward).parameters.values()
     named = [p for p in every if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
     return [p.name for p in named], sum(p.default is p.empty for p in named)
 

@@ -1,6 +1,5 @@
 """Checks a user's algorithm, rule or loss, and registers it under an own name."""
 
-import inspect
 from collections.abc import Mapping
 from typing import Any
 
@@ -12,7 +11,7 @@ from p2pgan.mixing.own import Algorithm, Rule
 from p2pgan.mixing.own_calls import OwnCode, described
 from p2pgan.mixing.robust import OWN_RULES, OwnRule
 from p2pgan.plan.own_code.digest import code_text
-from p2pgan.user_code import Brought, defined_at, own_name
+from p2pgan.user_code import Brought, defined_at, own_name, signature_of_code
 
 
 def register_algorithm(code: Brought) -> str:
@@ -81,7 +80,7 @@ def _check_functions(code: Brought, wanted: Mapping[str, str], *, optional: bool
             continue
         _check_field(code, field, expected, fits=callable(function))
         try:
-            signature = inspect.signature(function)
+            signature = signature_of_code(function)
             signature.bind(*arguments.split())
         except ValueError:  # PyTorch's built-in functions have no signature
             continue

@@ -57,3 +57,10 @@ def test_other_values_are_refused_with_file_and_line(key, value, said):
 
 def test_a_built_in_rule_with_a_letter_is_no_module():
     assert admit("robust.generator", "krum:F") == "krum:F"
+
+
+def test_annotations_may_name_what_is_never_imported():
+    def real(outputs: Unimported) -> Unimported:  # noqa: F821
+        return outputs
+
+    assert admit("train.loss", Loss(real=real, fake=torch.neg, generator=torch.neg))
