@@ -35,7 +35,7 @@ def test_versions_older_than_the_tested_ones_are_told(tmp_path, monkeypatch):
     monkeypatch.setattr(doctor, "version", have.__getitem__)
     told = found(doctor.machine(tmp_path, tmp_path, 0))
     assert told["torch"].verdict == "warning"
-    assert "2.13" in told["torch"].hint
+    assert doctor.TESTED["torch"] in told["torch"].hint
     assert told["pyzmq"].verdict == "ok", "27.10 is later than 27.3"
 
 

@@ -263,7 +263,7 @@ def test_pull_reaches_the_inputs_and_changes_no_weight():
         y, tape = player(x.detach())
         got = player.pull(tape, torch.ones_like(y))
     torch.testing.assert_close(got, wanted)
-    assert all(map(torch.equal, player.tensors, before, strict=True))
+    assert all(map(torch.equal, player.tensors[: NETWORK.trained], before, strict=True))
 
 
 def test_what_no_gradient_needs_is_not_kept_unless_it_is_asked_for():

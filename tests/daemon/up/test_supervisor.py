@@ -118,7 +118,8 @@ def test_told_the_same_once_more_all_machines_answer_the_same(finished):
     out, _, _ = finished
     played = list(play_run(RunDirectory(out)))
     assert [one.node for one in played] == ["0", "1", "2"]
-    assert all(one.instructions > one.events > 30 for one in played)
+    rounds = CONFIG.iterations // CONFIG.exchange_every  # the count of other events depends on time
+    assert all(one.instructions > one.events > 2 * rounds for one in played)
 
 
 @pytest.mark.slow
