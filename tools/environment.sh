@@ -1,6 +1,6 @@
 # Sourced by the tools: the virtual environment that they share, made on first use.
 
-# The tests need the release in `.python-version`. The package also runs on later ones.
+# Later releases than that in `.python-version` work too, but skip the tests that run ONNX files.
 TESTED_PYTHON=python$(cat .python-version)
 PYTHON=${PYTHON:-$(command -v "$TESTED_PYTHON" || echo python3)}
 CONSTRAINTS=constraints.txt
@@ -33,9 +33,6 @@ install_into_venv() {
         "${install[@]}" --no-deps --retries 0 --index-url "$CPU_BUILDS" torch 2>/dev/null ||
             echo "PyTorch's own index is out of reach, so pip's usual one is used; its build may include CUDA." >&2
     fi
-    "${install[@]}" --editable "$what" || {
-        echo "If a library has no build for this Python, install $TESTED_PYTHON, delete .venv, and run $0 again." >&2
-        exit 1
-    }
+    "${install[@]}" --editable "$what"
     echo "$wanted" >>"$stamp"
 }

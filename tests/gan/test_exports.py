@@ -229,7 +229,8 @@ def test_latents_of_a_wrong_width_are_refused(name, classes, tmp_path):
 @pytest.mark.slow
 def test_onnx_makes_no_image_of_a_refused_class_even_if_no_index_is_checked():
     import onnx
-    import onnxruntime
+
+    onnxruntime = pytest.importorskip("onnxruntime")
 
     made = replace(generator(CONV), missing=(1,))
     exported = onnx.load_from_string(encode(made, ".onnx", "{}")[".onnx"])
