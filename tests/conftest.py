@@ -47,6 +47,10 @@ def pytest_collection():
         gc.enable()
 
 
+def pytest_unconfigure():
+    gc.unfreeze()  # PyTorch's Triton would otherwise report its frozen objects as leaks
+
+
 @pytest.fixture(scope="session")
 def pretrained():
     """Skips a test that needs the pretrained networks, where they cannot be downloaded."""
