@@ -29,6 +29,11 @@ _PAUSE_MAX: Final = 256
 IMAGES, _POINTS = 2, 16
 """The images, and the points of the prior's flow, that are replayed in an iteration."""
 
+_SCATTER: Final = 0.5
+"""The noise on a replayed velocity, about as much as a site's own velocities scatter around the
+prior's. Exact ones would have so faint a gradient that Shampoo magnifies it. Each correction would
+then overshoot, the next teacher would keep the error, and the prior's draws would run away."""
+
 
 class ReplayBatch(NamedTuple):
     """What the generator should go on making in one iteration. It may be empty."""
@@ -118,11 +123,12 @@ def batches(
     labels, slots = drawn // len(slots), slots[drawn % len(slots)]
     slots = slots.masked_fill(sizes_KS[labels, slots] < 0, generator.SLOTS)
     labels, slots = to_device(torch.stack([labels, slots]), like.device).unbind()
-    starts, others = normal(rng, 2, len(drawn), generator.described, like=like)
+    starts, others, errors = normal(rng, 3, len(drawn), generator.described, like=like)
     descriptions = generator.draw(teacher.weights, starts, labels, slots)
     times, codes = times_of(rng, len(drawn), starts), generator.codes(labels, slots)
     points = torch.lerp(others, descriptions, times)
-    flow = Flow(points, times, codes, generator.velocity(teacher.weights, points, times, codes))
+    velocities = generator.velocity(teacher.weights, points, times, codes)
+    flow = Flow(points, times, codes, velocities + _SCATTER * errors)
     noise = normal(rng, len(drawn), generator.NOISE, like=starts)
     is_sound = are_sound(descriptions) & are_sound(flow.velocities_BD)
     is_new = is_sound if teacher.known is None else teacher.known.are_foreign(descriptions, labels)

@@ -20,8 +20,11 @@ from p2pgan.devices import to_device
 _SIDE_MAX: Final = 256
 """A longer dimension is not whitened, since that would cost more than the gradient."""
 
-_OBSERVE_EVERY, _REFRESH_EVERY, _EARLY_STEPS = 4, 32, 16
-"""The steps between updates of the covariances and of their roots, after the early steps."""
+_OBSERVED_SHARE, _REFRESH_EVERY, _EARLY_STEPS = 0.25, 32, 16
+"""After the early steps, the share of steps that update the covariances, and the steps between
+updates of their roots."""
+
+_GOLDEN_SECTION: Final = (5**0.5 - 1) / 2
 
 _MEMORY: Final = 0.92
 _DAMPING: Final = 1e-4
@@ -60,6 +63,15 @@ def step_all(
         )
 
 
+def is_observed(number: int) -> bool:
+    """Returns whether the gradient of this step, after the early ones, enters the covariances.
+
+    Gradients differ with their place in a round, and whitening magnifies those of a place that it
+    never sees. Multiples of the golden section fall on all places alike, whatever a round's length.
+    """
+    return number * _GOLDEN_SECTION % 1 < _OBSERVED_SHARE
+
+
 class Shampoo(Optimizer):
     """Updates one weight, seen as a tensor of outputs, places in the kernel, and inputs."""
 
@@ -81,7 +93,7 @@ class Shampoo(Optimizer):
             (one, g.reshape(one._weight.shape)) for one, g in zip(group, gradients, strict=True)
         ]
         is_early = number < _EARLY_STEPS
-        if is_early or number % _OBSERVE_EVERY == 0:
+        if is_early or is_observed(number):
             for one, gradient in pairs:
                 one._observe(gradient, max(1 / number, 1 - _MEMORY) if is_early else 1 - _MEMORY)
         if number % _REFRESH_EVERY == 0 or number.bit_count() == 1:

@@ -138,11 +138,11 @@ class Site:
         chances = (roots / roots.sum(0) / len(slots)).ravel()
         labels, places = np.divmod(rng.choice(len(chances), 16 * count, p=chances), len(slots))
         labels, slots = torch.tensor(labels), torch.tensor(slots)[places]
-        starts, others = normal(rng, 2, 16 * count, net.described)
+        starts, others, errors = normal(rng, 3, 16 * count, net.described)
         asked, codes = net.draw(teacher, starts, labels, slots), net.codes(labels, slots)
         times, noise = normal(rng, 16 * count, 1).sigmoid(), normal(rng, 16 * count, 64)
         points = (1 - times) * others + times * asked
-        flow = points, times, codes, net.velocity(teacher, points, times, codes)
+        flow = points, times, codes, net.velocity(teacher, points, times, codes) + errors / 2
         is_foreign, planned = self.examples.clusters.are_foreign(asked, labels), []
         for first in range(0, 16 * count, 16):
             shown = [row for row in (first, first + 1) if is_foreign[row] or not only_foreign]

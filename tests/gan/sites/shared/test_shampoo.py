@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.joint.shampoo import RmsProp, Shampoo, step_all
+from p2pgan.gan.joint.shampoo import RmsProp, Shampoo, is_observed, step_all
 
 
 def plain_shampoo(gradients, rate):
@@ -12,7 +12,7 @@ def plain_shampoo(gradients, rate):
     covariances = [np.zeros((n, n)) for n in weight.shape]
     roots = [np.eye(n) for n in weight.shape]
     for number, gradient in enumerate(gradients, 1):
-        if number < 16 or number % 4 == 0:
+        if number < 16 or number * (1 + 5**0.5) / 2 % 1 < 1 / 4:
             share = max(1 / number, 0.08) if number < 16 else 0.08
             for axis, n in enumerate(weight.shape):
                 others = [np.eye(n) if k == axis else root for k, root in enumerate(roots)]
@@ -37,6 +37,15 @@ def test_shampoo_equals_a_plain_loop(seed):
     for number, gradient in enumerate(gradients, 1):
         shampoo.step(torch.from_numpy(gradient).float().view(weight.shape), 0.01, number)
     np.testing.assert_allclose(weight.view(5, 4, 3), plain_shampoo(gradients, 0.01), atol=1e-4)
+
+
+@pytest.mark.always
+@pytest.mark.parametrize("seed", range(4))
+def test_the_covariances_see_every_place_in_a_round_whatever_its_length_and_start(seed):
+    first = int(np.random.default_rng(seed).integers(16, 10**7))
+    for length in range(1, 33):
+        rounds = np.arange(first, first + 800 * length).reshape(800, length)
+        assert np.vectorize(is_observed)(rounds).mean(0) == pytest.approx(1 / 4, abs=0.04)
 
 
 def test_a_gradient_of_zero_moves_nothing_and_a_diverged_one_shows():
