@@ -121,17 +121,19 @@ def worded(problems: Iterable[Problem]) -> list[Problem]:
     """Returns the problems with texts and remedies, the worst first, and each of them once."""
     nodes: dict[tuple[str, str, str], set[str]] = {}
     for one in problems:
-        nodes.setdefault((one.code, one.text, one.remedy), set()).update(one.nodes)
+        kind = kind_of(one.code)
+        # A daemon stores its problems with their texts, and those of all daemons must still merge.
+        text = "" if one.text == _usual_text(kind, {*one.nodes}) else one.text
+        nodes.setdefault((one.code, text, one.remedy or kind.remedy), set()).update(one.nodes)
     once: dict[object, Problem] = {}
     for (code, text, remedy), named in nodes.items():
-        kind = kind_of(code)
         if any(node.isdecimal() and text.startswith(f"`{node}` ") for node in named):
             text = f"node {text}"  # or it would read as a count
         problem = Problem(
             code=code,
             nodes=sorted(named, key=natural),
-            text=text or kind.text.format(_subject(named, kind)),
-            remedy=remedy or kind.remedy,
+            text=text or _usual_text(kind_of(code), named),
+            remedy=remedy,
         )
         # Each neighbor of a node reports it in its own figures.
         once.setdefault((code, frozenset(named) or text), problem)
@@ -153,10 +155,10 @@ def told_once(problems: Iterable[Problem]) -> list[Problem]:
     return told
 
 
-def _subject(nodes: set[str], kind: Kind) -> str:
-    """Names nodes. A number at the start of a sentence would read as a count."""
+def _usual_text(kind: Kind, nodes: set[str]) -> str:
+    """Words a problem of some nodes. A number at the start of a sentence would read as a count."""
     is_count = kind.text.startswith("{}") and any(node.isdecimal() for node in nodes)
-    return f"node{'s' * (len(nodes) > 1)} " * is_count + names_text(nodes)
+    return kind.text.format(f"node{'s' * (len(nodes) > 1)} " * is_count + names_text(nodes))
 
 
 def warnings_of(problems: Iterable[Problem]) -> list[str]:

@@ -86,6 +86,15 @@ def test_each_problem_is_told_once_with_its_nodes_and_remedy_and_the_worst_first
     ]
 
 
+@pytest.mark.parametrize("seed", range(8))
+def test_problems_read_the_same_whether_or_not_each_daemon_has_worded_its_own(seed):
+    rng = random.Random(seed)
+    codes = rng.choices(rng.sample(sorted(KINDS), 3), k=8)
+    reports = [Problem(code=code, nodes=rng.sample("012a", rng.randint(1, 2))) for code in codes]
+    stored = [one for report in reports for one in worded([report])]
+    assert worded(stored) == worded(stored + reports) == worded(reports)
+
+
 def test_no_problem_begins_with_a_number_that_reads_as_a_count():
     problems = [Problem(code="left_early", nodes=[one], text=f"`{one}` was absent") for one in "2b"]
     texts = [problem.text for problem in worded(worded(problems))]
