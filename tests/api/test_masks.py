@@ -125,6 +125,15 @@ def test_a_run_is_audited_in_bfloat16(run, tmp_path, monkeypatch):
 
 
 @pytest.mark.usefixtures("rough_audits")
+def test_a_continued_run_is_audited_without_the_critics_network(run, sites, tmp_path, monkeypatch):
+    monkeypatch.setattr("p2pgan.api.audit.critic_features", Mock(side_effect=AssertionError))
+    later = p2pgan.simulate(dataset=sites, start_from=run.path, out=tmp_path / "run", **SETTINGS)
+    words = ["audit", str(later.path), "--out", str(tmp_path / "audit.html")]
+    CliRunner().invoke(app, words, catch_exceptions=False)
+    assert len(json.loads((tmp_path / "audit.json").read_text())["sites"]) == 2
+
+
+@pytest.mark.usefixtures("rough_audits")
 @pytest.mark.parametrize("copies", [False, True])
 def test_the_audit_finds_copied_masks_on_new_images(run, sites, tmp_path, monkeypatch, copies):
     real = torch.tensor(np.searchsorted(VALUES, np.load(f"{sites[6:]}/0.npz")["masks"]))
