@@ -33,10 +33,6 @@ _DAMPING: Final = 1e-4
 class Optimizer(ABC):
     """Updates one tensor."""
 
-    def step(self, gradient: Tensor, rate: float, number: int) -> None:
-        """Takes the step `number`, from 1."""
-        self.step_together([self], [gradient], [rate], number)
-
     @classmethod
     @abstractmethod
     def step_together(
@@ -51,7 +47,7 @@ def step_all(
     rates: Sequence[float],
     number: int,
 ) -> None:
-    """Lets optimizers of any kinds take the step `number`, each with its gradient and rate."""
+    """Lets optimizers of any kinds take step `number`, from 1, each with a gradient and rate."""
     for kind in dict.fromkeys(type(one) for one in optimizers):
         places = [place for place, one in enumerate(optimizers) if type(one) is kind]
         group = [optimizers[place] for place in places]

@@ -23,7 +23,7 @@ from p2pgan.gan.joint.losses import (
     relative_errors,
 )
 from p2pgan.gan.joint.masks import fitting_masks, misfit, segmenting_loss
-from p2pgan.gan.joint.shampoo import Shampoo
+from p2pgan.gan.joint.shampoo import Shampoo, step_all
 
 RATE = 0.002
 WEIGHTS = {"fooling": 3, "pixels": 20, "layout": 10, "features": 10, "content": 5, "variety": 20}
@@ -265,7 +265,7 @@ class Site:
                 change = -rate / 2 * gradient / unbiased
             else:
                 change = self.change[name].zero_()
-                self.shampoo[name].step(gradient, rate, self.steps)
+                step_all([self.shampoo[name]], [gradient], [rate], self.steps)
             if self.has_masks and name == "style":
                 change[:, :64] = -0.1 * (self.age < 64) * math.sqrt(stands_for) * weight[:, :64]
             elif self.has_masks and name.startswith("place"):

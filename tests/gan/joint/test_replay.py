@@ -9,6 +9,7 @@ import torch
 from p2pgan.gan.joint import replay
 from p2pgan.gan.joint.networks import new_joint
 from p2pgan.gan.joint.prior import Flow, Regression, are_sound, prior_loss
+from p2pgan.gan.joint.shampoo import step_all
 from tests.gan.sites.stand_ins import blank_generator
 
 SLOTS, ITERATIONS = (3, 7), 4
@@ -117,7 +118,7 @@ def test_the_prior_is_fitted_to_the_velocities_and_its_centers_to_the_ends_of_th
 @pytest.mark.parametrize(("rate", "number"), [(1e-3, 1), (0.5, 900)])
 def test_the_centers_take_plain_steps_whatever_the_rate(rate, number):
     centers = torch.ones(2)
-    Regression(centers).step(torch.tensor([2.0, -5.0]), rate, number)
+    step_all([Regression(centers)], [torch.tensor([2.0, -5.0])], [rate], number)
     assert centers.tolist() == pytest.approx([0.8, 1.5])
 
 

@@ -35,7 +35,7 @@ def test_shampoo_equals_a_plain_loop(seed):
     weight = torch.zeros(5, 2, 2, 3)
     shampoo = Shampoo(weight)
     for number, gradient in enumerate(gradients, 1):
-        shampoo.step(torch.from_numpy(gradient).float().view(weight.shape), 0.01, number)
+        step_all([shampoo], [torch.from_numpy(gradient).float().view(weight.shape)], [0.01], number)
     np.testing.assert_allclose(weight.view(5, 4, 3), plain_shampoo(gradients, 0.01), atol=1e-4)
 
 
@@ -51,9 +51,9 @@ def test_the_covariances_see_every_place_in_a_round_whatever_its_length_and_star
 def test_a_gradient_of_zero_moves_nothing_and_a_diverged_one_shows():
     weight = torch.ones(3, 4)
     shampoo = Shampoo(weight)
-    shampoo.step(torch.zeros(3, 4), 0.01, 1)
+    step_all([shampoo], [torch.zeros(3, 4)], [0.01], 1)
     assert (weight == 1).all()
-    shampoo.step(torch.full((3, 4), torch.nan), 0.01, 2)
+    step_all([shampoo], [torch.full((3, 4), torch.nan)], [0.01], 2)
     assert weight.isnan().all()
 
 
@@ -63,7 +63,7 @@ def test_biases_follow_adam_without_momentum():
     for number, gradient in enumerate(np.random.default_rng(0).normal(size=(30, 6)), 1):
         other.grad = torch.from_numpy(gradient)
         adam.step()
-        ours.step(other.grad.float(), 0.01, number)
+        step_all([ours], [other.grad.float()], [0.01], number)
     np.testing.assert_allclose(bias, other, atol=1e-6)
 
 
@@ -80,5 +80,5 @@ def test_optimizers_that_step_together_do_what_each_does_alone(seed):
         gradients = [torch.from_numpy(rng.standard_normal(one, np.float32)) for one in shapes]
         step_all(together, gradients, rates, number)
         for optimizer, gradient, rate in zip(alone, gradients, rates, strict=True):
-            optimizer.step(gradient, rate, number)
+            step_all([optimizer], [gradient], [rate], number)
     assert all(one.any() and one.equal(other) for one, other in zip(*tensors, strict=True))
