@@ -12,7 +12,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from p2pgan.config.scorers import titles_of
+from p2pgan.config.scorers import metrics_of, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.files import natural
 from p2pgan.record.rundir import Log, RunDirectory
@@ -143,7 +143,7 @@ def _results(summary: RunSummary, *, names_scorer: bool) -> Iterator[tuple[str, 
         mean = summary.scores.get(name, {}).get("mean", math.nan)
         title = titles_of(summary.scorer)[name].lower()
         title += f"_by_{printable(summary.scorer)}" if names_scorer else ""
-        yield title, mean if math.isfinite(mean) else None
+        yield title, mean if math.isfinite(mean) and name in metrics_of(summary.scorer) else None
     yield "consensus_g", last.g if last else None
     yield "consensus_d", last.d if last else None
     for name in ("sent", "received", "mixed", "discarded", "dropped", "bytes_sent"):

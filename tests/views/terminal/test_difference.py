@@ -100,8 +100,9 @@ def test_the_scores_of_two_scorers_share_no_row(run, other):
     difference = compare(run, other(change))
     assert {name: pair for name, pair in difference.results.items() if "ms" in name} == {
         "ms_by_digits": (2.0, None),
-        "ms_by_dinov2": (None, 2.0),
+        "ms_by_dinov2": (None, None),  # it has no classes
     }
     assert {"fid_by_digits", "fid_by_dinov2"} < difference.results.keys()
     assert compare(run, run).results["ms"] == (2.0, 2.0)
-    assert "ms by dinov2" in difference_text(difference)
+    assert "ms by digits" in difference_text(difference)
+    assert "ms by dinov2" not in difference_text(difference)
