@@ -370,7 +370,7 @@ def _check_same_run(config: RunConfig, directory: RunDirectory, run: str) -> Non
     name = name_of(directory)
     ours, theirs = flat(common_settings(config)), flat(common_settings(there))
     compared = {*ours, *theirs}
-    if not algorithm(config.algorithm).has_coordinator:
+    if name == run and not algorithm(config.algorithm).has_coordinator:
         compared.discard("batch_size")  # a peer with a GPU has another one by default
     unlike = sorted(key for key in compared if ours.get(key) != theirs.get(key))
     if name == run and not unlike:

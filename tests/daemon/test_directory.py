@@ -163,6 +163,7 @@ def test_the_second_node_joins_the_directory_of_the_first(tmp_path):
             "`partition = by-class`, `seed = 5`, `train.beta1 = 0.1` and 1 more - at",
         ),
         ({}, "another", "run `name`"),
+        ({"batch_size": 7}, "another", "run `another` with `batch_size = 7`"),
     ],
 )
 def test_another_run_in_the_directory_is_refused(tmp_path, changes, name, message):
