@@ -348,8 +348,12 @@ def _check_equal(there: RunConfig, asked: RunConfig, of: Sequence[str], at: str)
         if _unlabelled(there, key) != _unlabelled(asked, key)
     ]
     if odd:
-        changes = (f"`{key}` from `{old}` to `{new}`" for key, old, new in odd)
+        changes = (f"`{key}` from {_shown(old)} to {_shown(new)}" for key, old, new in odd)
         raise _another(f"cannot change {' and '.join(changes)} in an existing comparison", at)
+
+
+def _shown(value: object) -> str:
+    return "its default" if value is None else f"`{value}`"
 
 
 def _unlabelled(config: RunConfig, key: str) -> object:

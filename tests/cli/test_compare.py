@@ -130,6 +130,8 @@ def test_a_setting_beside_the_axes_is_of_another_comparison(app, monkeypatch):
     assert "at here/compare.toml" in told
     assert "`exchange_every` from `2`" in complaint(app, "--out", "here", "--exchange-every", "3")
     assert "to extend" in told
+    scorer = ("--set", "score.scorer=random")
+    assert "`score.scorer` from its default to `random`" in complaint(app, "--out", "here", *scorer)
     monkeypatch.setenv("P2PGAN_ITERATIONS", "8")
     assert "`iterations` from `4`" in complaint(app, "--out", "here", "--seeds", "2")
 
