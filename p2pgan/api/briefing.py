@@ -4,9 +4,11 @@ import math
 import time
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
 from itertools import product
 from statistics import fmean
-from typing import Final, NamedTuple
+from typing import Final
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
@@ -36,7 +38,8 @@ _ROUNDS_SHARE: Final = 0.95
 """The share that trains of the time from a run's first round to its last."""
 
 
-class Forecast(NamedTuple):
+@dataclass(frozen=True)
+class Forecast:
     """A prepared run, and the estimated wall-clock seconds for one iteration of all nodes."""
 
     plan: LoadedPlan
@@ -82,9 +85,15 @@ class Forecast(NamedTuple):
 
     def _pace(self, done: int) -> tuple[int, float]:
         """Returns the iterations that are left at the measured pace, and the factor of the rest."""
-        plan = self.plan
-        first, factor = plan.model.family.slowdown(plan.config, plan.first_vectors["G"])
+        first, factor = self._slowdown
         return max(0, first - done), factor
+
+    @cached_property
+    def _slowdown(self) -> tuple[int, float]:
+        plan = self.plan
+        if not plan.model.sites:
+            return 0, 1.0
+        return plan.model.family.slowdown(plan.setup(plan.shards), plan.first_vectors["G"])
 
     def lines_in(self, minutes: float, done: int = 0, start_s: float | None = None) -> list[str]:
         """Returns the `lines` of a run in lockstep whose `minutes` began at `start_s`, or now."""

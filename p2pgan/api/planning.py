@@ -276,7 +276,7 @@ def _in_time(
     else:
         values = length_in_time(forecast, minutes, given, say)
     plan = _with(plan, values)
-    return plan, forecast._replace(plan=plan), {*batch, *values}
+    return plan, replace(forecast, plan=plan), {*batch, *values}
 
 
 def _with(plan: LoadedPlan, values: Mapping[str, Any]) -> LoadedPlan:

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.usefixtures("pretrained")
 def sites(tmp_path_factory):
     root = tmp_path_factory.mktemp("sites")
     for site in "abcd":
-        write_shaded(root / site, "dark", 14, side=17)
+        write_shaded(root / site, "dark", 24, side=17)
     return f"sites:{root}"
 
 
@@ -112,6 +112,14 @@ def continued(sites, age):
 def test_the_forecast_counts_the_iterations_of_the_generator_to_begin_with(sites, left, slower):
     forecast = Forecast(continued(sites, critic.START // 3 - left), 1.0)
     assert forecast.seconds(100) == pytest.approx(100 + slower * (critic.SLOWDOWN - 1))
+
+
+@pytest.mark.parametrize(("sizes", "share"), [((12, 12), 0), ((12, 30), 0.5), ((30, 30), 1)])
+def test_the_forecast_counts_the_critic_only_at_sites_that_have_it(tmp_path, sizes, share):
+    for site, size in zip("ab", sizes, strict=True):
+        write_shaded(tmp_path / site, "dark", size, side=17)
+    forecast = Forecast(continued(f"sites:{tmp_path}", critic.START), 1.0)
+    assert forecast.seconds(100) == pytest.approx(100 + 100 * share * (critic.SLOWDOWN - 1))
 
 
 def test_the_trial_of_an_old_generator_leaves_out_the_second_critic(sites, monkeypatch):

@@ -68,6 +68,12 @@ def frozen_dino(weights: Path, device: torch.device, precision: str) -> Network:
         return network.bfloat16() if precision == "bfloat16" and has_bfloat16(device) else network
 
 
+def studied_images(examples: Examples, views: int) -> np.ndarray:
+    """Returns the index of each view's real image. A site without any trains without the critic."""
+    least = max(examples.least, _PATIENTS_MIN)
+    return examples.evenly_by_patient(np.random.default_rng(0), views, least)
+
+
 class Glance(NamedTuple):
     """The images of a batch that the critic looks at."""
 
@@ -136,8 +142,7 @@ class Critic:
                     transport.aim(moments, is_new=not self._seen)
 
     def _begin(self, examples: Examples, network: Network) -> None:
-        views, least = 0 if self._is_trial else _VIEWS, max(examples.least, _PATIENTS_MIN)
-        indices = examples.evenly_by_patient(np.random.default_rng(0), views, least)
+        indices = studied_images(examples, 0 if self._is_trial else _VIEWS)
         labels = np.unique(examples.labels[indices]).tolist()
         if labels != self._labels:
             self._studied = self._seen = 0

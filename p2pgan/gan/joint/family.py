@@ -6,6 +6,7 @@ Shape letters: V values of the generator, K classes, S slots.
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import cache, partial
+from statistics import fmean
 from typing import Final, cast
 
 import numpy as np
@@ -157,12 +158,14 @@ class JointFamily(Family):
         if has_critic(config):
             cast(JointTask, cohort.task).try_critic()
 
-    def slowdown(self, config: RunConfig, generator_V: Tensor) -> tuple[int, float]:
-        if not has_critic(config):
+    def slowdown(self, setup: Setup, generator_V: Tensor) -> tuple[int, float]:
+        if not has_critic(setup.config):
             return 0, 1.0
-        batch = config.batch_size or self.model.batch_size
+        batch = setup.config.batch_size or self.model.batch_size
         left = critic.START // batch - self.site_table(generator_V).iterations()
-        return max(0, left), critic.SLOWDOWN
+        sites = self.examples(setup.config, setup.data, setup.device)
+        share = fmean(len(critic.studied_images(one, 0)) > 0 for one in sites)
+        return max(0, left), 1 + share * (critic.SLOWDOWN - 1)
 
     def probe(self, generator_V: Tensor) -> Tensor:
         """Returns images, since Shampoo magnifies rounding in directions that no image shows."""

@@ -125,7 +125,7 @@ class Family:
         """Makes the next iteration of a new cohort need as much memory as any later one."""
         self.skip_start(cohort)
 
-    def slowdown(self, config: RunConfig, generator_V: Tensor) -> tuple[int, float]:
+    def slowdown(self, setup: Setup, generator_V: Tensor) -> tuple[int, float]:
         """Returns the iteration from which a run is slower than that trial, and by what factor.
 
         The run begins with `generator_V`.
