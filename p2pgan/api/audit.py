@@ -222,10 +222,7 @@ def _checked(
     each = evaluation.samples or max(_SAMPLES_MIN, min(_SAMPLES, _SAMPLES_MAX // parts))
     mixed = _of_all_classes(whole, max(2 * _SHOWN, each // 4))
     config, rows, closest = evaluation.run.config, [], []
-    # MD-GAN may inherit what the critic has taught. A model with masks has never had the critic.
-    may_have_critic = evaluation.run.model.kind.is_joint and (
-        has_critic(config) or (config.start_from and not config.mask_labels)
-    )
+    may_have_critic = evaluation.run.model.kind.is_joint and has_critic(config)
     as_critic = partial(critic_features, config) if may_have_critic else None
     for site in subject.sites:
         count = each * len(site.sampler.generators)

@@ -262,12 +262,17 @@ class JointWorker:
 
 
 def joint_workers(parties: Parties, nodes: Sequence[str]) -> dict[str, JointWorker]:
-    """Builds the workers of these nodes, which share one frozen network."""
+    """Builds the workers of these nodes, which share the frozen networks."""
     plan, config = parties.plan, parties.config
     keep_freed_memory(plan.model)
-    data = plan.setup(nodes).data
-    examples = JointFamily(plan.model).examples(config, data, plan.device)
-    critic = partial(JointCritic, loss=loss(config.train.loss), precision=config.train.precision)
+    family = JointFamily(plan.model)
+    examples = family.examples(config, plan.setup(nodes).data, plan.device)
+    critic = partial(
+        JointCritic,
+        loss=loss(config.train.loss),
+        precision=config.train.precision,
+        dino=family.dino(config, plan.device),
+    )
     return {
         node: JointWorker(parties, critic(examples=one, rng=stream(config.seed, node, "batches")))
         for node, one in zip(nodes, examples, strict=True)

@@ -7,7 +7,7 @@ import torch
 import p2pgan
 from p2pgan.api.planning import resumed
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.joint import md_gan_step
+from p2pgan.gan.joint import critic, md_gan_step
 from p2pgan.gan.joint.site_table import SiteTable
 from p2pgan.gan.sites.groups import SIZE_UNIT
 from p2pgan.mixing.coordinator import first_places, moved
@@ -126,6 +126,20 @@ def test_asynchronous_md_gan_resumes_and_outlives_a_worker(sites, tmp_path):
     whole = in_lockstep(config, tmp_path / "whole", COORDINATOR)
     assert whole.ema.isfinite().all()
     assert torch.equal(whole.ema, in_lockstep(config, tmp_path / "two", COORDINATOR, stop=1).ema)
+
+
+@pytest.mark.usefixtures("short_warm_up")
+def test_md_gan_resumes_exactly_with_the_second_critic(sites, tmp_path, monkeypatch):
+    config = defaults_of(
+        sites, algorithm="md-gan", **QUICK | {"iterations": 8, "exchange_every": 3}
+    )
+    without = in_lockstep(config, tmp_path / "without", COORDINATOR)
+    for name, value in {"START": 6, "_VIEWS": 16, "_RAMP": 1, "_PATIENTS_MIN": 1}.items():
+        monkeypatch.setattr(critic, name, value)
+    monkeypatch.setattr(critic, "_PART", 4)  # it has soon studied its few views
+    whole = in_lockstep(config, tmp_path / "whole", COORDINATOR)
+    assert not whole.ema.equal(without.ema)
+    assert whole.ema.equal(in_lockstep(config, tmp_path / "two", COORDINATOR, stop=2).ema)
 
 
 @pytest.mark.parametrize(

@@ -68,6 +68,11 @@ def frozen_dino(weights: Path, device: torch.device, precision: str) -> Network:
         return network.bfloat16() if precision == "bfloat16" and has_bfloat16(device) else network
 
 
+def is_ripe(iterations: int, batch: int) -> bool:
+    """Returns whether a generator has made enough iterations for the critic to begin."""
+    return iterations * batch >= START
+
+
 def studied_images(examples: Examples, views: int) -> np.ndarray:
     """Returns the index of each view's real image. A site without any trains without the critic."""
     least = max(examples.least, _PATIENTS_MIN)
@@ -104,14 +109,14 @@ class Critic:
         "transports": "_transports",
     }
 
-    def __init__(self, *, is_trial: bool = False) -> None:
+    def __init__(self, *, is_trial: bool = False, has_covariance: bool = True) -> None:
         self._is_trial = is_trial
         """Whether it studies as few images as it may, and pulls from the first iteration."""
         self._labels: list[int] = []
         """The classes that have a mean."""
         self._studied = self._seen = 0
         """How many views of real images there has been time for, and of generated ones."""
-        self._transports = [Transport() for _ in (*TAPS, *TAPS[-2:])]
+        self._transports = [Transport(has_covariance=has_covariance) for _ in (*TAPS, *TAPS[-2:])]
         self._examples: Examples | None = None
         self._pieces: list[tuple[int, np.ndarray]] = []
         """The real images that are not yet described, each piece with its first view's number."""

@@ -5,7 +5,7 @@ Shape letters: V values of the generator, K classes, S slots.
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from functools import cache, partial
+from functools import partial
 from statistics import fmean
 from typing import Final, cast
 
@@ -13,7 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.config.model_kind import ModelKind
+from p2pgan.config.model_kind import ModelKind, model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.sites import edition_number
 from p2pgan.gan.cohort import Cohort, adam_of
@@ -51,7 +51,7 @@ _PROBED: Final = 16
 
 def has_critic(config: RunConfig) -> bool:
     """Returns whether a run of a `joint-` model trains with the second critic."""
-    return recipe_of(config).has_critic and config.algorithm != "md-gan"
+    return not model_kind(config.model).mask_labels
 
 
 class JointFamily(Family):
@@ -92,9 +92,6 @@ class JointFamily(Family):
         config = setup.config
         assert config.batch_size is not None
         assert config.exchange_every is not None
-        weights = partial(resnet.fetched, dino.WEIGHTS, self.model.name)
-        if has_critic(config):
-            weights()  # the critic begins late, and a lack of them must stop the run at once
         return JointTask(
             nodes=[*setup.data.shards],
             examples=self.examples(config, setup.data, setup.device),
@@ -106,10 +103,18 @@ class JointFamily(Family):
             batch=config.batch_size,
             period=config.exchange_every,
             precision=config.train.precision,
-            dino=cache(lambda: critic.frozen_dino(weights(), setup.device, config.train.precision)),
+            dino=self.dino(config, setup.device),
             has_pairs=config.exchange.draw == "pairs",
             inherited=None if setup.given is None else self.site_table(setup.given),
         )
+
+    def dino(self, config: RunConfig, device: torch.device) -> Callable[[], critic.Network] | None:
+        """Returns what loads the second critic's network, if the run has that critic."""
+        if not has_critic(config):
+            return None
+        # The critic begins late, and a lack of its weights must stop the run at once.
+        weights = resnet.fetched(dino.WEIGHTS, self.model.name)
+        return partial(critic.frozen_dino, weights, device, config.train.precision)
 
     def describer(self, config: RunConfig, device: torch.device) -> tuple[Describer, Stages]:
         """Returns what describes images, and the frozen network that it uses."""

@@ -11,7 +11,8 @@ A worker returns the gradient of its losses, and that of a distance from a real 
 image. So a reconstruction is compared with a *blend*: a weighted mean of the patients in the
 nearest cluster. The weights follow the description along some principal axes of the cluster. These
 are chosen so that no patient has more than half of the squared weights in any blend, nor in any
-linear combination of blends that a coordinator might form.
+linear combination of blends that a coordinator might form. For the same reason, the second critic
+has only the means of its Gaussians: a covariance of few patients spans their single tokens.
 
 Shape letters: B batch, D description, H W image, K classes, P trained values; for blends,
 M images of a cluster, P its patients, A blends.
@@ -31,7 +32,7 @@ from torch.nn import functional
 
 from p2pgan.devices import to_device
 from p2pgan.gan.hardware import arithmetic
-from p2pgan.gan.joint import masks, rates, replay
+from p2pgan.gan.joint import critic, masks, rates, replay
 from p2pgan.gan.joint.descent import Descent
 from p2pgan.gan.joint.examples import Described, Examples
 from p2pgan.gan.joint.lanes import Lanes
@@ -214,6 +215,8 @@ class Stage(IntEnum):
     """Compare its pixels."""
     FULL = 2
     """Train the heads on it, and apply all losses."""
+    RIPE = 3
+    """The same, and add the second critic if the model has it."""
 
 
 class Answer(NamedTuple):
@@ -244,15 +247,18 @@ def recording() -> Iterator[None]:
 class JointCritic:
     """A worker's side. It stays with the worker's images, while the heads may move."""
 
-    STATE: ClassVar = {"rng": "rng"}
+    STATE: ClassVar = {"rng": "rng", "second": "_second"}
 
     examples: Examples
     loss: Loss
     precision: str
     rng: np.random.Generator
+    dino: Callable[[], critic.Network] | None
+    """Loads the second critic's network, unless the model trains without it."""
 
     def __post_init__(self) -> None:
         self._blends = Blends(self.examples)
+        self._second = critic.Critic(has_covariance=False)
 
     def answer(self, judge: Bound, stage: Stage, fake: Described) -> tuple[Answer, float, float]:
         """Trains the heads on a batch. Returns the answer, the heads' loss and the decoder's."""
@@ -262,7 +268,9 @@ class JointCritic:
         if stage is Stage.WARM_UP:
             errors = relative_errors(self._blends.images(fake), images)
             loss_g, (gradient,) = descended({"pixels": errors.abs().mean()}, [images])
-        elif stage is Stage.FULL:
+        elif stage is not Stage.BLANK:
+            if stage is Stage.RIPE:
+                fake = self._with_second_critic(fake)
             (loss_d, *of_segmenters), losses, fitting_BHW = self._losses(judge, fake)
             of_heads = [loss_d, *of_segmenters]
             of_judge = torch.autograd.grad(of_heads, judge.trained, retain_graph=True)
@@ -273,6 +281,17 @@ class JointCritic:
         sizes_K1 = to_device(self.examples.sizes_K1, gradient.device)
         answer = Answer(gradient, sizes_K1, requests, flow, self._class_means_KD, fitting_BHW)
         return answer, loss_d.item(), loss_g.item()
+
+    def _with_second_critic(self, fake: Described) -> Described:
+        """Returns the batch, whose gradient from the other losses gets that critic's added."""
+        if self.dino is None:
+            return fake
+        self._second.study(self.examples, self.dino(), len(fake.images))
+        if (glance := self._second.glance(self.rng, fake.labels_B.cpu().numpy())) is None:
+            return fake
+        images, sighting = self._second.attached(fake.images, glance)
+        self._second.note(sighting)
+        return fake._replace(images=images)
 
     @cached_property
     def _class_means_KD(self) -> Tensor:
@@ -363,8 +382,12 @@ class JointSource:
         self._sent[worker] = noise, *self._requests[worker]
         self._recorded[worker] = self._decoded(*self._sent[worker])
         images = self._recorded[worker][0][:, : generator.channels]
-        stage = Stage.WARM_UP if self._site_table.iterations() < WARM_UP else Stage.FULL
-        return stage, Described(images.detach(), *self._requests[worker])
+        return self._stage(), Described(images.detach(), *self._requests[worker])
+
+    def _stage(self) -> Stage:
+        if (iterations := self._site_table.iterations()) < WARM_UP:
+            return Stage.WARM_UP
+        return Stage.RIPE if critic.is_ripe(iterations, self.batch) else Stage.FULL
 
     def learn(self, answers: Mapping[str, Answer]) -> None:
         """Takes one step with these workers' answers to their last batches."""

@@ -29,8 +29,6 @@ class Recipe:
     """Whether weights that ignore the description decay (`descent.Decay`)."""
     judges_masks: bool = False
     """Whether the discriminator's heads see each image with its mask."""
-    has_critic: bool = True
-    """Whether the second critic joins in."""
 
 
 BASIC: Final = Recipe(weights=WEIGHTS, orientations=(0, 0, *range(8)), unpaired_max=2 / 3)
@@ -50,7 +48,6 @@ MASKED: Final = Recipe(
     small_site=200,
     has_decay=True,
     judges_masks=True,
-    has_critic=False,
 )
 """The recipe with masks. Without them it gains in short runs, but not in long ones."""
 

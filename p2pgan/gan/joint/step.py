@@ -140,8 +140,8 @@ class JointTask:
     period: int
     """The iterations between two exchanges of the generator."""
     precision: str
-    dino: Callable[[], critic.Network]
-    """Loads the second critic's network."""
+    dino: Callable[[], critic.Network] | None
+    """Loads the second critic's network, unless the model trains without it."""
     has_pairs: bool = False
     """Whether the sites merge fresh networks in pairs."""
     inherited: SiteTable | None = None
@@ -288,9 +288,9 @@ class JointTask:
         if learner.taught is None:
             weights, sizes_KS = descent.named(tensors), recordable(table.sizes_KS1)[..., 0]
             learner.taught = taught_clusters(learner.examples, weights, sizes_KS, rngs[0])
-        is_ripe = not is_warming_up and table.iterations() * self.batch >= critic.START
+        is_ripe = not is_warming_up and critic.is_ripe(table.iterations(), self.batch)
         # A mean with a younger generator lowers the iterations again.
-        if (is_ripe or learner.critic.has_begun) and learner.examples.recipe.has_critic:
+        if self.dino and (is_ripe or learner.critic.has_begun):
             learner.critic.study(learner.examples, self.dino(), count * self.batch)
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
         found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])

@@ -10,15 +10,9 @@ from torch.nn import functional
 from p2pgan.gan.joint import critic
 from p2pgan.gan.joint.critic import Critic
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from tests.gan.sites.stand_ins import examples_of
+from tests.gan.sites.stand_ins import examples_of, patches
 
 BATCH = 12
-
-
-def patches(images):
-    """Stands in for DINOv2: a token is four local means, and the first token is their mean."""
-    tokens = functional.pixel_unshuffle(functional.adaptive_avg_pool2d(images, 4), 2).flatten(2).mT
-    return [torch.cat([tokens.mean(1, keepdim=True), tokens], 1)] * len(critic.TAPS)
 
 
 @pytest.fixture(autouse=True)

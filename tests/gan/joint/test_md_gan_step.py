@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 import torch
 
+from p2pgan.gan.joint import critic as second
 from p2pgan.gan.joint.descent import Descent
 from p2pgan.gan.joint.examples import Described
 from p2pgan.gan.joint.md_gan_step import Answer, JointCritic, JointSource, Stage
@@ -14,20 +15,30 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.sites.groups import AGE_UNIT, WARM_UP, SizeTable
-from tests.gan.sites.stand_ins import DESCRIBED, examples_of
+from tests.gan.sites.stand_ins import DESCRIBED, examples_of, patches
+
+
+def worker_of(examples, dino=None):
+    rng = np.random.default_rng(0)
+    return JointCritic(
+        examples=examples, loss=loss("hinge"), precision="float32", rng=rng, dino=dino
+    )
+
+
+def judge_of(steps):
+    gain = torch.ones((), requires_grad=True)
+    return SimpleNamespace(
+        module=lambda maps, _: [gain * maps[0].flatten(1)], trained=[gain], step=steps.append
+    )
 
 
 @pytest.mark.parametrize("stage", Stage)
 def test_a_worker_answers_each_stage_and_trains_its_heads_only_after_the_warm_up(stage):
-    examples, steps, gain = examples_of([6, 0, 6]), [], torch.ones((), requires_grad=True)
-    judge = SimpleNamespace(
-        module=lambda maps, _: [gain * maps[0].flatten(1)], trained=[gain], step=steps.append
-    )
-    rng = np.random.default_rng(0)
-    critic = JointCritic(examples=examples, loss=loss("hinge"), precision="float32", rng=rng)
-    answer, loss_d, loss_g = critic.answer(judge, stage, examples.batch(examples.drawn(rng, 2))[0])
+    examples, steps = examples_of([6, 0, 6]), []
+    fake, _ = examples.batch(examples.drawn(np.random.default_rng(0), 2))
+    answer, loss_d, loss_g = worker_of(examples).answer(judge_of(steps), stage, fake)
     assert answer.gradient.any() == bool(loss_g) == (stage is not Stage.BLANK)
-    assert len(steps) == bool(loss_d) == (stage is Stage.FULL)
+    assert len(steps) == bool(loss_d) == (stage >= Stage.FULL)
     assert answer.sizes_K1.equal(examples.sizes_K1)
     assert answer.class_means_KD[2].tolist() == examples.class_means[2]
     assert not answer.class_means_KD[1::2].any()
@@ -36,13 +47,38 @@ def test_a_worker_answers_each_stage_and_trains_its_heads_only_after_the_warm_up
 def test_the_gradient_of_a_worker_points_at_a_blend_and_at_no_single_image():
     examples = examples_of([2], least=2)
     real, _ = examples.members(0)
-    critic = JointCritic(
-        examples=examples, loss=loss("hinge"), precision="float32", rng=np.random.default_rng(0)
-    )
     fake = Described(real.images.clone(), *real[1:])
-    gradient = critic.answer(None, Stage.WARM_UP, fake)[0].gradient
+    gradient = worker_of(examples).answer(None, Stage.WARM_UP, fake)[0].gradient
     offsets = real.images - real.images.mean(0)
     assert gradient.sign()[offsets != 0].equal(offsets.sign()[offsets != 0])
+
+
+@pytest.mark.parametrize("patients", [15, 16])
+def test_the_second_critic_turns_the_gradients_of_ripe_batches_with_means_alone(
+    patients, monkeypatch
+):
+    for name, value in {"SIDE": 8, "_VIEWS": 16, "_RAMP": 1}.items():
+        monkeypatch.setattr(second, name, value)
+    examples = examples_of([patients])
+
+    def gradient(stage, dino):
+        worker = worker_of(examples, dino)
+        for _ in range(2):  # the strength rises from 0
+            fake, _ = examples.batch(examples.shard[:4])
+            answer, *_ = worker.answer(judge_of([]), stage, fake)
+        assert not any(one._has_covariance for one in worker._second._transports)
+        return answer.gradient
+
+    plain = gradient(Stage.FULL, None)
+    assert gradient(Stage.FULL, lambda: patches).equal(plain)
+    assert gradient(Stage.RIPE, None).equal(plain)
+    pulled = gradient(Stage.RIPE, lambda: patches)
+    assert pulled.equal(plain) == (patients < 16)
+    monkeypatch.setattr(second, "_STRENGTH", 0)
+    turns = torch.cosine_similarity(
+        *(one.flatten(1) for one in (pulled, gradient(Stage.RIPE, lambda: patches)))
+    )
+    assert (turns < 0.99).tolist() == [False, False, *[patients == 16] * 2]
 
 
 @cache
@@ -94,7 +130,8 @@ def test_a_worker_gets_a_blank_batch_then_its_requests_and_all_losses_after_the_
     source, table = source_of()
     assert source.generate("a")[0] is Stage.BLANK
     source.learn({"a": answer_of(mean=0.5)})
-    for age, wanted in ((WARM_UP - 1, Stage.WARM_UP), (WARM_UP, Stage.FULL)):
+    stages = {WARM_UP - 1: Stage.WARM_UP, WARM_UP: Stage.FULL, second.START - 1: Stage.FULL}
+    for age, wanted in (stages | {second.START: Stage.RIPE}).items():
         table.age.fill_(age / AGE_UNIT)
         stage, batch = source.generate("a")
         assert stage is wanted

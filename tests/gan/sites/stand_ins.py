@@ -1,4 +1,4 @@
-"""A site's examples, with cheap stand-ins for the frozen network and the describer."""
+"""A site's examples, with cheap stand-ins for the frozen networks and the describer."""
 
 from functools import cache
 
@@ -6,6 +6,7 @@ import numpy as np
 import torch
 from torch.nn import functional
 
+from p2pgan.gan.joint import critic
 from p2pgan.gan.joint.examples import Examples
 from p2pgan.gan.joint.networks import JointGenerator
 
@@ -27,6 +28,12 @@ def first_pixels(images):
 def coarse_maps(views):
     maps = [functional.avg_pool2d(view, 16) for view in views]
     return [torch.cat([one, one.square()], 1) for one in maps]
+
+
+def patches(images):
+    """Stands in for DINOv2: a token is four local means, and the first token is their mean."""
+    tokens = functional.pixel_unshuffle(functional.adaptive_avg_pool2d(images, 4), 2).flatten(2).mT
+    return [torch.cat([tokens.mean(1, keepdim=True), tokens], 1)] * len(critic.TAPS)
 
 
 def examples_of(counts, patients=None, least=5, **given):
