@@ -218,7 +218,7 @@ class JointCoordinator:
             precision=config.train.precision,
             rng=stream(config.seed, COORDINATOR, "latents"),
             merge=None if rule is None else partial(aggregate, rule),
-            steps_per_iteration=parties.discriminators if config.md.asynchronous else 1,
+            steps_per_iteration=plan.steps_per_iteration,
             slows_stale=config.md.staleness == "delay",
         )
 

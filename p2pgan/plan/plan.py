@@ -306,6 +306,11 @@ class Plan(ABC):
         return self.system.round_nodes(len(self.nodes))
 
     @property
+    def steps_per_iteration(self) -> int:
+        """How many steps a generator takes in an iteration."""
+        return self.system.steps_per_iteration(len(self.nodes))
+
+    @property
     def generators(self) -> tuple[str, ...]:
         """The ids of the nodes that train a generator; in MD-GAN, only the coordinator."""
         return self.system.generators(self.nodes)

@@ -93,6 +93,11 @@ class System:
         """Returns how many of the nodes train in a round."""
         return nodes
 
+    def steps_per_iteration(self, nodes: int) -> int:
+        """Returns how many steps a generator takes in an iteration of a run with so many nodes."""
+        del nodes
+        return 1
+
     def generators(self, nodes: Nodes) -> Nodes:
         """Returns the ids of the nodes that train a generator, given those that hold data."""
         return nodes
@@ -272,6 +277,9 @@ class MdGan(Star):
 
     def round_nodes(self, nodes: int) -> int:
         return self.config.md.discriminators or nodes
+
+    def steps_per_iteration(self, nodes: int) -> int:
+        return self.round_nodes(nodes) if self.config.md.asynchronous else 1
 
     def generators(self, nodes: Nodes) -> Nodes:
         del nodes

@@ -8,8 +8,10 @@ from typing import Any, Final
 
 from p2pgan.errors import CheckpointError
 
-FORMAT: Final = 1
-"""The version of today's saved state, which each object's entry holds as `format`."""
+FORMAT: Final = 2
+"""The version of today's saved state, which each object's entry holds as `format`.
+
+Version 1 lacks the second critic of an MD-GAN worker."""
 
 _RENAMED: Final = {"liars": "attackers", "telling": "lossy"}
 

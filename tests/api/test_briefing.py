@@ -98,9 +98,9 @@ def test_scores_lengthen_no_worker_and_lower_no_rate(sites, monkeypatch):
     assert rate == same_rate
 
 
-def continued(sites, age):
+def continued(sites, age, **settings):
     """Returns the plan of a run that begins with a generator of so many iterations."""
-    plan = plan_of(sites, batch_size=3)
+    plan = plan_of(sites, batch_size=3, **settings)
     generator = plan.random_vectors["G"].clone()
     plan.model.family.site_table(generator).age.fill_(age / AGE_UNIT)
     vars(plan).update(given_vectors={"G": generator})
@@ -111,6 +111,14 @@ def continued(sites, age):
 @pytest.mark.parametrize(("left", "slower"), [(500, 0), (60, 40), (-500, 100)])
 def test_the_forecast_counts_the_iterations_of_the_generator_to_begin_with(sites, left, slower):
     forecast = Forecast(continued(sites, critic.START // 3 - left), 1.0)
+    assert forecast.seconds(100) == pytest.approx(100 + slower * (critic.SLOWDOWN - 1))
+
+
+@pytest.mark.parametrize(("is_asynchronous", "slower"), [(False, 40), (True, 85)])
+def test_the_forecast_counts_each_step_of_md_gan(sites, is_asynchronous, slower):
+    """Four asynchronous workers make the last 60 steps before the critic in 15 iterations."""
+    settings = {"algorithm": "md-gan", "md__asynchronous": is_asynchronous}
+    forecast = Forecast(continued(sites, critic.START // 3 - 60, **settings), 1.0)
     assert forecast.seconds(100) == pytest.approx(100 + slower * (critic.SLOWDOWN - 1))
 
 

@@ -10,6 +10,7 @@ import torch
 from p2pgan.data.partition import BatchSampler
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.serialisation import packed, restored, unpacked
+from p2pgan.stored.state import FORMAT
 
 
 class Walker:
@@ -43,7 +44,8 @@ def test_an_attribute_can_be_renamed_without_changing_what_is_stored():
 
 
 @pytest.mark.parametrize(
-    ("saved", "error"), [({"format": 2}, CheckpointError), ({"format": 1, "steps": 1}, KeyError)]
+    ("saved", "error"),
+    [({"format": FORMAT + 1}, CheckpointError), ({"format": FORMAT, "steps": 1}, KeyError)],
 )
 def test_newer_or_incomplete_state_is_refused(saved, error):
     with pytest.raises(error):

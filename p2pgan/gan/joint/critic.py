@@ -2,7 +2,7 @@
 
 Every other loss sees a sample through one small ResNet, which the decoder soon learns to please.
 This critic describes a site's real images by Gaussians of DINOv2's tokens (`transport.py`), and
-pulls the generated images toward them. It has no weights to learn, and nothing of it is sent.
+pulls the generated images toward them. It has no weights to learn or to send.
 
 Shape letters: B batch, C H W image.
 """

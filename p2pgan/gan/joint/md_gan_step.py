@@ -12,7 +12,7 @@ image. So a reconstruction is compared with a *blend*: a weighted mean of the pa
 nearest cluster. The weights follow the description along some principal axes of the cluster. These
 are chosen so that no patient has more than half of the squared weights in any blend, nor in any
 linear combination of blends that a coordinator might form. For the same reason, the second critic
-has only the means of its Gaussians: a covariance of few patients spans their single tokens.
+has only the means of its Gaussians: a covariance of few patients lets one recognize each of them.
 
 Shape letters: B batch, D description, H W image, K classes, P trained values; for blends,
 M images of a cluster, P its patients, A blends.

@@ -69,7 +69,7 @@ class Transport:
 
     def __init__(self, *, has_covariance: bool = True) -> None:
         self._has_covariance = has_covariance
-        """If not, the gradient depends only on the real means, and on one total variance."""
+        """If not, the gradient depends only on the real means and the tokens' total variance."""
         self._counts_2K = torch.empty(0)
         """The images of each class that the gaps and the places' gaps cover."""
         self._gaps_KM = torch.empty(0)
@@ -91,6 +91,7 @@ class Transport:
         identity_MM = torch.eye(len(total_MM), device=total_MM.device)
         if not self._has_covariance:
             total_MM = within_MM = _variance(total_MM) * identity_MM
+            self._center_M = means_KM.mean(0)  # the shares would tell each class's exact size
         half_MM = _power(total_MM + _SHRINKAGE * _variance(total_MM) * identity_MM, -0.25)
         self._whitening_MM = half_MM = half_MM / _variance(half_MM @ total_MM @ half_MM).sqrt()
         self._means_KTM = self.whitened(means_KTM)

@@ -126,7 +126,7 @@ class Family:
         self.skip_start(cohort)
 
     def slowdown(self, setup: Setup, generator_V: Tensor) -> tuple[int, float]:
-        """Returns the iteration from which a run is slower than that trial, and by what factor.
+        """Returns after how many steps a run is slower than that trial, and by what factor.
 
         The run begins with `generator_V`.
         """

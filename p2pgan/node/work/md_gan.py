@@ -172,8 +172,7 @@ class GeneratorWork(CoordinatorWork):
         In asynchronous mode, one iteration consists of as many generator steps as there are
         discriminators.
         """
-        per_iteration = self._parties.discriminators if self._asynchronous else 1
-        return self._source.player.steps // per_iteration
+        return self._source.player.steps // self._parties.plan.steps_per_iteration
 
     @property
     def _scored(self) -> torch.Tensor:

@@ -14,6 +14,7 @@ from p2pgan.gan.joint.md_gan_step import Answer, JointCritic, JointSource, Stage
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites.groups import AGE_UNIT, WARM_UP, SizeTable
 from tests.gan.sites.stand_ins import DESCRIBED, examples_of, patches
 
@@ -79,6 +80,13 @@ def test_the_second_critic_turns_the_gradients_of_ripe_batches_with_means_alone(
         *(one.flatten(1) for one in (pulled, gradient(Stage.RIPE, lambda: patches)))
     )
     assert (turns < 0.99).tolist() == [False, False, *[patients == 16] * 2]
+
+
+def test_a_worker_goes_on_from_a_state_without_the_second_critic():
+    before, after = (worker_of(examples_of([6])) for _ in range(2))
+    before.rng.random()
+    restored(after, {"format": 1, "rng": unpacked(packed(before.rng), "cpu")})
+    assert packed(after) == packed(before)
 
 
 @cache

@@ -109,6 +109,14 @@ def test_without_the_covariance_the_pull_knows_only_means_and_their_spread(seed,
     assert torch.allclose(*pulls, atol=1e-4) != has_covariance
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_without_the_covariance_the_pull_hides_the_sizes_of_the_classes(seed):
+    (tokens, classes), (made, of_made) = Source(seed, 9)(40), Source(100 + seed, 9)(8)
+    more = torch.cat([tokens, tokens[classes == 0]]), torch.cat([classes, classes[classes == 0]])
+    critics = (aimed(*real, has_covariance=False) for real in ((tokens, classes), more))
+    torch.testing.assert_close(*(one.gradient(one.whitened(made), of_made) for one in critics))
+
+
 @pytest.mark.parametrize("value", [0.0, 19.0])
 def test_images_that_are_all_alike_give_numbers(value):
     alike = torch.full((32, 9, WIDTH), value), torch.arange(32) % CLASSES
