@@ -415,7 +415,7 @@ def resumed(
     if config.engine.threads is None and about.get("threads") != cores():
         others.append("threads")
     notes = (
-        [f"changed since the last start: {', '.join(others)}; the results may differ"]
+        [f"changed since the last start: {', '.join(others)}; results may differ by rounding"]
         if others
         else []
     )
