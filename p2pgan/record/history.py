@@ -286,7 +286,7 @@ class RunHistory:
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
         is_noise = is_early and verdict.trend(course) == "worse"
-        if is_noise and trend == "worse":
+        if (is_early and trend == "plateau") or (is_noise and trend == "worse"):
             trend, tone, title = "unknown", "", verdict.VERDICTS["unknown"][0]
         way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))
         main = shown_metrics(scorer_of(self.settings), self.task_metrics())["fid"]

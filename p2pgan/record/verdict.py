@@ -328,7 +328,7 @@ ITERATIONS_MIN: Final = 300
 
 
 def is_young(settings: Mapping[str, Any], iterations: int) -> bool:
-    """Returns whether a run trains a GAN, and so briefly that a rise of its FID is noise."""
+    """Returns whether a run trains a GAN, and so briefly that a level or rising FID is noise."""
     is_fitted = model_kind(str(settings.get("model"))).is_fitted
     return iterations < ITERATIONS_MIN and not is_fitted and scorer_of(settings) not in OF_SINGLE
 

@@ -59,6 +59,11 @@ def test_the_level_counts_as_well_as_the_trend(verdict_of, last, is_over, scorer
     assert bool(said.remedy) == (tone in ("warn", "bad"))
 
 
+@pytest.mark.parametrize(("scores", "trend"), [(2, "unknown"), (29, "unknown"), (30, "plateau")])
+def test_a_run_that_is_too_short_for_images_is_not_said_to_have_learned(verdict_of, scores, trend):
+    assert verdict_of({"a": [15] * scores}).trend == trend
+
+
 @pytest.mark.parametrize("times", [(1, 4), (4, 1), (2, 6), (3, 4)])
 def test_the_curve_keeps_all_scores_of_nodes_that_score_unequally_often(tmp_path, write, times):
     configs = [{"minutes": 1, "score": {"times": count}} for count in times]
