@@ -414,11 +414,8 @@ def resumed(
     others += [name for name, now in versions().items() if directory.made_by().get(name) != now]
     if config.engine.threads is None and about.get("threads") != cores():
         others.append("threads")
-    notes = (
-        [f"changed since the last start: {', '.join(others)}; results may differ by rounding"]
-        if others
-        else []
-    )
+    effect = "it may train differently" if "p2pgan" in others else "results may differ by rounding"
+    notes = [f"changed since the last start: {', '.join(others)}; {effect}"] if others else []
     if clock == "virtual":
         notes.append("a run in virtual time resumes by replaying from its beginning")
     return Resumed(directory, config, clock, False, notes, minutes)

@@ -174,6 +174,12 @@ def test_a_change_that_affects_rounding_is_pointed_out(tmp_path):
     assert "start: engine.threads; results may differ" in note
 
 
+def test_a_resume_after_an_upgrade_does_not_promise_the_same_training(tmp_path, monkeypatch):
+    monkeypatch.setattr("p2pgan.api.planning.versions", lambda: versions() | {"p2pgan": "99"})
+    (note,) = reopened(tmp_path, {}).notes
+    assert note.endswith("start: p2pgan; it may train differently")
+
+
 @pytest.mark.always
 def test_a_run_resumes_with_its_own_clock(tmp_path):
     assert reopened(tmp_path, {}, clock="virtual").clock == "virtual"
