@@ -170,7 +170,7 @@ def warnings_of(problems: Iterable[Problem]) -> list[str]:
 # Words the outcome of a run, as all commands and views tell it.
 
 
-_BEFORE_SITES: Final = {"disagrees": " of | whether ", "unlike_masks": " generated for "}
+_BEFORE_SITES: Final = {"disagrees": " of | whether |, | and ", "unlike_masks": " generated for "}
 """The words before a site in the problems that quote classes or labels, which may be numbers."""
 
 
@@ -181,7 +181,8 @@ def with_names(outcome: RunOutcome, names: Mapping[str, str]) -> RunOutcome:
         return [names.get(node, node) for node in nodes]
 
     def renamed(problem: Problem) -> Problem:
-        own = {f"`{node}`": f"`{names.get(node, node)}`" for node in problem.nodes}
+        sites = names if problem.code in _BEFORE_SITES else problem.nodes
+        own = {f"`{node}`": f"`{names.get(node, node)}`" for node in sites}
         quoted = f"({_BEFORE_SITES.get(problem.code, '')})(`[^`]*`)"
         text = re.sub(quoted, lambda word: word[1] + own.get(word[2], word[2]), problem.text)
         return replace(problem, nodes=named(problem.nodes), text=text)

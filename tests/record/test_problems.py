@@ -113,3 +113,14 @@ def test_a_class_or_a_label_that_is_called_like_its_site_keeps_its_number(seed):
     named = with_names(replace(OUTCOME, problems=problems), {site: "south"})
     expected = [disagreement_text(found, {site: "south"}), masks.format("south")]
     assert [one.text for one in named.problems] == expected
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_disagreement_calls_the_other_sites_by_name_too(seed):
+    rng, names = random.Random(seed), dict(zip("01234", "abcde", strict=True))
+    site, *others = rng.sample([*names], rng.randint(2, 5))
+    classes = dict(zip(rng.sample([*names], seed % 4), rng.sample([*names], seed % 4), strict=True))
+    found = Disagreement(site=site, others=others, reason="labels", classes=classes)
+    problem = Problem(code="disagrees", nodes=[site], text=disagreement_text(found))
+    (named,) = with_names(replace(OUTCOME, problems=[problem]), names).problems
+    assert named.text == disagreement_text(found, names)
