@@ -16,10 +16,10 @@ import pytest
 import torch
 
 from p2pgan.data import memory
-from p2pgan.data.images import tree
 from p2pgan.gan.losses import OWN_LOSSES
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.gan.scoring import hub
+from p2pgan.images.reading import tree
 from p2pgan.mixing.algorithms import OWN_ALGORITHMS
 from p2pgan.mixing.robust import OWN_RULES
 from p2pgan.plan.own_code import loading
@@ -42,8 +42,8 @@ CACHES = {
     "p2pgan.cli.terminal": "_console",
     "p2pgan.dashboard.cards.samples": "real_sheet",
     "p2pgan.data.datasets": "_read_csv",
-    "p2pgan.data.images.tiff": "is_installed",
-    "p2pgan.data.images.dicom": "is_installed",
+    "p2pgan.images.reading.tiff": "is_installed",
+    "p2pgan.images.reading.dicom": "is_installed",
     "p2pgan.gan.hardware": "has_bfloat16",
     "p2pgan.gan.privacy": "_opacus",
     "p2pgan.results.saved": "_made",

@@ -11,7 +11,7 @@ MODULES = (
     "p2pgan.cli.app",
     "p2pgan.views.terminal.overview",
     "p2pgan.results.saved",
-    "p2pgan.api.node_plan",
+    "p2pgan.daemon.start.node_plan",
     "p2pgan.node.tape",
     "scipy.sparse.csgraph",
     "tests.daemon.forked",

@@ -10,8 +10,8 @@ from functools import cache
 import typer.main
 import typer.testing
 
-from p2pgan.api import briefing
 from p2pgan.gan.scoring import dino, efficientnet, resnet
+from p2pgan.request import briefing
 from p2pgan.views.report import page
 
 _check_weights = resnet._check

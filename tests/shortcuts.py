@@ -10,8 +10,7 @@ from tests.tiny import FULL_SIZE, ROUGH, TINY, patched
 
 FULL_SIZE_FOLDERS = (
     "tests/gan/scoring/",
-    "tests/gan/joint/",
-    "tests/gan/sites/shared/",
+    "tests/images/joint/",
     "tests/golden/",
     "tests/released/",
 )
@@ -22,7 +21,7 @@ FULL_SIZE_FOLDERS = (
 def no_forecasts(monkeypatch):
     """A command takes an iteration to last 0.1 s, and does not train to find out."""
     guess = classmethod(lambda cls, experiment, **_: cls(experiment, 0.1))
-    monkeypatch.setattr("p2pgan.api.briefing.Forecast.of", guess)
+    monkeypatch.setattr("p2pgan.request.briefing.Forecast.of", guess)
 
 
 @pytest.fixture(scope="module")
@@ -58,16 +57,16 @@ def rough_searches(monkeypatch):
 def rough_releases(monkeypatch):
     """Before it writes anything, `sample` or `export` searches only a few samples for copies."""
     for name, count in {"_SAMPLES": 30, "_PER_PART": 10, "_CALIBRATING": 60}.items():
-        monkeypatch.setattr(f"p2pgan.api.releasing.{name}", count)
+        monkeypatch.setattr(f"p2pgan.images.release.releasing.{name}", count)
 
 
 @pytest.fixture
 def rough_audits(monkeypatch):
     """An audit looks at few samples, and hardly trains its classifiers and its planted leaks."""
-    monkeypatch.setattr("p2pgan.results.audit._PLANTING_STEPS", 5)
-    monkeypatch.setattr("p2pgan.results.audited_sites._PLANTING_STEPS", 2)
-    monkeypatch.setattr("p2pgan.api.audit._SAMPLES", 50)
-    monkeypatch.setattr("p2pgan.api.audit._SAMPLES_MIN", 50)
+    monkeypatch.setattr("p2pgan.images.audit.measures._PLANTING_STEPS", 5)
+    monkeypatch.setattr("p2pgan.images.audit.audited_sites._PLANTING_STEPS", 2)
+    monkeypatch.setattr("p2pgan.images.audit.report._SAMPLES", 50)
+    monkeypatch.setattr("p2pgan.images.audit.report._SAMPLES_MIN", 50)
     monkeypatch.setattr("p2pgan.results.evaluation._SAMPLES_MIN", 50)
     monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS_MAX", 5)
     monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS", 2)

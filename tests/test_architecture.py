@@ -19,7 +19,7 @@ PACKAGE = "p2pgan"
 GROUND = {
     *("__init__", "paper"),
     *("errors", "types", "seeds", "pixels", "files", "text", "user_code", "devices"),
-    *("temporary", "system", "stored"),
+    *("temporary", "paths", "system", "stored"),
 }
 PURE = {"protocol", "overlay", "data", "compression"}
 """They know nothing but the ground; siblings never import each other."""
@@ -36,11 +36,13 @@ MAY_IMPORT = {
     "results": RUN,
     "node": RUN,
     "sim": RUN | {"node"},
-    "daemon": RUN | {"node"},
-    "comparison": RUN | {"sim"},
-    "dashboard": RUN | {"comparison", "api"},
-    "api": RUN | {"node", "sim", "daemon", "comparison"},
-    "cli": RUN | {"node", "sim", "daemon", "comparison", "dashboard", "api"},
+    "daemon": RUN | {"node", "request"},
+    "request": RUN | {"node", "sim"},
+    "comparison": RUN | {"sim", "request"},
+    "dashboard": RUN | {"comparison"},
+    "api": RUN | {"node", "request", "sim", "daemon", "comparison"},
+    "cli": RUN | {"node", "request", "sim", "daemon", "comparison", "dashboard", "api"},
+    "images": RUN | {"node", "request", "daemon"},
     "stored": RUN,  # any part asks it for today's form of what it opens
     "__main__": {"cli"},
 }
@@ -55,9 +57,9 @@ ONLY_IN = {
     "networkx": ("overlay/",),
     "safetensors": ("gan/",),
     "huggingface_hub": ("gan/scoring/hub.py",),
-    "pydicom": ("data/images/dicom.py",),
-    "tifffile": ("data/images/tiff.py",),
-    "PIL": ("data/",),
+    "pydicom": ("images/reading/dicom.py",),
+    "tifffile": ("images/reading/tiff.py",),
+    "PIL": ("data/", "images/"),
     "prometheus_client": ("daemon/http.py",),
     "xxhash": ("protocol/frames.py",),
     "Crypto": ("mixing/secure_keys.py", "daemon/network/circuits/sealing.py"),
@@ -82,8 +84,10 @@ HEAVY = {"torch", "networkx", "matplotlib", "scipy", "sklearn", "zmq", "opacus"}
 
 PARAMETERS_MAX = 6
 
-FAMILIES = {"joint": ("gan/joint/",), "mixture": ("gan/mixture/",)}
+FAMILIES = {"joint": ("images/joint/",), "mixture": ("images/mixture/",)}
 """Where each family of models is at home."""
+
+FAMILY_INTERFACE = ("gan/family.py", "gan/size_table.py", "images/building.py")
 
 FAMILY_TESTS_MAX, FAMILY_TEST_FILES_MAX = 50, 20
 """How often, and in how many files, other code may ask which family a model is of."""
@@ -210,7 +214,9 @@ def part_of(module):
 
 
 def arrows_point_down(source):
-    may = MAY_IMPORT.get(source.part, set())
+    may = MAY_IMPORT.get(source.part, set()) | {"images"}
+    if source.inside == "request/planning.py":  # it reads the settings of a daemon that resumes
+        may |= {"daemon"}
     for imported in source.imports:
         part = part_of(imported.module)
         if part not in (None, source.part) and part not in may:
@@ -250,7 +256,7 @@ def nothing_is_unpickled_or_evaluated(source):
 
 def environment_is_for_the_command_line(source):
     # These read `P2PGAN_DATA_DIR`, `P2PGAN_WEIGHTS_DIR` and Slurm's variables.
-    others = ("api/paths.py", "comparison/cluster/engines.py")
+    others = ("paths.py", "comparison/cluster/engines.py")
     others += ("gan/scoring/resnet.py", "gan/scoring/hub.py")
     # This one reads no variable, but hands them all on to a node's process.
     may_read = source.part == "cli" or source.inside.startswith((*others, "daemon/up/children.py"))
@@ -311,9 +317,9 @@ def private_names_stay_in_their_module(source):
 
 
 def families_are_apart(source):
-    """No family imports another, and the rest of `gan/sites/` imports none."""
+    """No family imports another, and their interface imports none."""
     own = _family_at(source.inside)
-    if own or source.inside.startswith("gan/sites/"):
+    if own or source.inside.startswith(FAMILY_INTERFACE):
         for imported in source.imports:
             path = imported.module.removeprefix(f"{PACKAGE}.").replace(".", "/")
             if (other := _family_at(f"{path}.py") or _family_at(f"{path}/")) not in (None, own):
@@ -342,8 +348,8 @@ RULES = {
         ("novelty/new.py", "from p2pgan.errors import ConfigError"),
     ],
     families_are_apart: [
-        ("gan/joint/step.py", "from p2pgan.gan.mixture import task"),
-        ("gan/sites/groups.py", "from p2pgan.gan import joint"),
+        ("images/joint/step.py", "from p2pgan.images.mixture import task"),
+        ("gan/size_table.py", "from p2pgan.images import joint"),
     ],
     protocol_is_pure: [
         ("protocol/peer.py", "import time"),
@@ -444,7 +450,7 @@ def family_tests(source):
 
 def test_few_places_ask_which_family_a_model_is_of():
     """Others ask `Model.family` or the family's traits, so that a new family need not edit them."""
-    homes = ("config/model_kind.py", "gan/sites/", "gan/joint/", "gan/mixture/")
+    homes = ("config/model_kind.py", *FAMILY_INTERFACE, "images/joint/", "images/mixture/")
     outside = [source for source in sources() if not source.inside.startswith(homes)]
     counts = {source.inside: count for source in outside if (count := family_tests(source))}
     assert 0 < sum(counts.values()) <= FAMILY_TESTS_MAX, counts
@@ -488,8 +494,8 @@ def test_the_layers_themselves_have_no_cycle():
 
 CALLED_BACK = {
     "p2pgan.plan.device_check",  # a run checks its GPU by preparing a small run
-    "p2pgan.gan.joint.family",  # a model's name finds its family, which trains models
-    "p2pgan.gan.mixture.family",
+    "p2pgan.images.joint.family",  # a model's name finds its family, which trains models
+    "p2pgan.images.mixture.family",
 }
 """Modules that a lower one may import inside a function."""
 

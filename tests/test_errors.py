@@ -4,7 +4,6 @@ import pickle
 
 import pytest
 
-from p2pgan.api.sources import Sources
 from p2pgan.config.toml import keys
 from p2pgan.data.partition import SCHEMES
 from p2pgan.errors import (
@@ -26,6 +25,7 @@ from p2pgan.errors import (
 )
 from p2pgan.gan.losses import LOSSES
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
+from p2pgan.request.sources import Sources
 
 KINDS = [
     CheckFailed,

@@ -11,11 +11,11 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
-from p2pgan.data.example_sites import drawn_shapes
 from p2pgan.devices import resized
 from p2pgan.gan.hardware import has_bfloat16
-from p2pgan.gan.joint.site_table import SiteTable
-from p2pgan.gan.joint.step import JointTask
+from p2pgan.images.example_sites import drawn_shapes
+from p2pgan.images.joint.site_table import SiteTable
+from p2pgan.images.joint.step import JointTask
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.results.saved import Run
@@ -162,7 +162,7 @@ ON_APPLE = {
 @pytest.mark.usefixtures("pretrained", "rough_site_models")
 @pytest.mark.parametrize("name", ON_APPLE)
 def test_apples_gpu_trains(monkeypatch, name):
-    monkeypatch.setattr("p2pgan.gan.joint.step.WARM_UP", 1)
+    monkeypatch.setattr("p2pgan.images.joint.step.WARM_UP", 1)
     with stand_in("mps") as gpu:
         run = p2pgan.simulate(**SMALL | {"device": "mps"} | ON_APPLE[name])
     assert not gpu.faults, gpu.faults[0]
@@ -197,8 +197,8 @@ def test_an_iteration_never_waits_for_the_gpu(gpu, name):
     [("gossip", "virtual"), ("fl-gan", "lockstep"), ("md-gan", "lockstep")],
 )
 def test_the_default_model_for_own_images_trains(gpu, monkeypatch, algorithm, clock):
-    monkeypatch.setattr("p2pgan.gan.joint.step.WARM_UP", 2)
-    monkeypatch.setattr("p2pgan.gan.joint.md_gan_step.WARM_UP", 2)
+    monkeypatch.setattr("p2pgan.images.joint.step.WARM_UP", 2)
+    monkeypatch.setattr("p2pgan.images.joint.md_gan_step.WARM_UP", 2)
     data = torch.utils.data.TensorDataset(images(), torch.arange(120) % 2)
     given = {"model": "joint-16-gray", "data": data, "score": UNTRAINED, "iterations": 4}
     run = p2pgan.simulate(**SMALL | given, algorithm=algorithm, clock=clock)
@@ -217,7 +217,7 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
         return losses
 
     monkeypatch.setattr(JointTask, "train", counted)
-    monkeypatch.setattr("p2pgan.gan.joint.shampoo._refresh", lambda *_: None)
+    monkeypatch.setattr("p2pgan.images.joint.shampoo._refresh", lambda *_: None)
     # The second round has unpaired images, and images that are not described yet.
     for name, value in {
         "step.WARM_UP": 3,
@@ -227,9 +227,9 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
         "critic._VIEWS": 16,
         "transport._power": lambda matrix, _: matrix,
     }.items():
-        monkeypatch.setattr(f"p2pgan.gan.joint.{name}", value)
+        monkeypatch.setattr(f"p2pgan.images.joint.{name}", value)
     for name in ("_CLUSTERED_MAX", "_CLUSTERED_OF_CLASS_MIN"):
-        monkeypatch.setattr(f"p2pgan.gan.joint.examples.{name}", 1)
+        monkeypatch.setattr(f"p2pgan.images.joint.examples.{name}", 1)
     given = {"model": "joint-16-gray", "data": images(), "score": UNTRAINED, "batch_size": 2}
     run = p2pgan.simulate(**SMALL | given | {"iterations": 16, "exchange_every": 4})
     assert 0 < max(waits[2:]) <= 4
@@ -241,7 +241,7 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_masks_are_learned_on_a_gpu(gpu, monkeypatch):
-    monkeypatch.setattr("p2pgan.gan.joint.step.WARM_UP", 1)
+    monkeypatch.setattr("p2pgan.images.joint.step.WARM_UP", 1)
     given = {"masks": True, "model": "joint-16", "iterations": 3, "batch_size": 2}
     pairs, score = drawn_shapes(0, 60, (1, 2), side=16), {"scorer": "random", "samples": 8}
     run = p2pgan.simulate(data=pairs, algorithm="centralised", device="cuda", score=score, **given)

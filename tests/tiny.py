@@ -9,8 +9,8 @@ from pkgutil import resolve_name
 
 import pytest
 
-from p2pgan.gan.joint import critic
 from p2pgan.gan.scoring import resnet
+from p2pgan.images.joint import critic
 
 _WIDTH = 4
 _read_weights = resnet.read_weights
@@ -29,18 +29,18 @@ def narrow_weights(path):
 
 
 ROUGH = {
-    "p2pgan.gan.joint.features._WHITENING_BATCHES": 1,
-    "p2pgan.gan.joint.networks.JointGenerator.PRIOR_STEPS": 1,
+    "p2pgan.images.joint.features._WHITENING_BATCHES": 1,
+    "p2pgan.images.joint.networks.JointGenerator.PRIOR_STEPS": 1,
 }
 
 TINY = ROUGH | {
     "p2pgan.gan.scoring.resnet.read_weights": narrow_weights,
     "p2pgan.gan.scoring.dino._SCORED_BLOCK": 0,
     "p2pgan.gan.scoring.efficientnet.SIDE": 32,
-    "p2pgan.gan.joint.critic.SIDE": 28,
-    "p2pgan.gan.joint.critic.TAPS": (0,),
-    "p2pgan.gan.joint.features.SIDE_MAX": 0,  # Winograd's form pays only for wide layers
-    "p2pgan.gan.joint.shampoo._SIDE_MAX": 16,
+    "p2pgan.images.joint.critic.SIDE": 28,
+    "p2pgan.images.joint.critic.TAPS": (0,),
+    "p2pgan.images.joint.features.SIDE_MAX": 0,  # Winograd's form pays only for wide layers
+    "p2pgan.images.joint.shampoo._SIDE_MAX": 16,
 }
 
 FULL_SIZE = {name: resolve_name(name) for name in TINY}

@@ -14,13 +14,13 @@ from tempfile import TemporaryDirectory
 
 import numpy as np
 
-from p2pgan.api.planning import Request, choose_settings
-from p2pgan.api.sources import Sources
+from p2pgan.cli.gossip_forecast import forecast
 from p2pgan.overlay import files
 from p2pgan.overlay.schedules import LEFT
-from p2pgan.plan.gossip_forecast import forecast
 from p2pgan.record.reader import skimmed
 from p2pgan.record.schema import VectorMixed, VectorReceived, VectorSent
+from p2pgan.request.planning import Request, choose_settings
+from p2pgan.request.sources import Sources
 from p2pgan.sim.virtual.run import simulate
 from p2pgan.views.vectors.mixing import left
 

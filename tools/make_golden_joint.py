@@ -26,8 +26,8 @@ from torch import Tensor
 from torch.nn import functional
 
 import p2pgan
-from p2pgan.gan.joint import step
-from p2pgan.gan.joint.replay import ReplayBatch
+from p2pgan.images.joint import step
+from p2pgan.images.joint.replay import ReplayBatch
 from tools.make_golden import DIGITS, FOLDER, Curve, difference
 
 RUNS: dict[str, dict[str, Any]] = {"images": {}, "masks": {"masks": True}}

@@ -21,13 +21,12 @@ from typing import Any
 import typer
 
 import p2pgan
-from p2pgan.api.grids import described
 from p2pgan.api.new_settings import settings_of_new_run
-from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.cli.config import described_settings
 from p2pgan.cli.options import ABOUT, BUILT_IN, RUN_OPTIONS, built_in
 from p2pgan.comparison.grid import names, recipe
+from p2pgan.comparison.grids import described
 from p2pgan.config.reference import Setting, table_meanings
 from p2pgan.config.robust import FORMS, SAME
 from p2pgan.config.run import RunConfig
@@ -47,6 +46,7 @@ from p2pgan.plan.components import Choices, readers
 from p2pgan.protocol import phases
 from p2pgan.protocol.vectors import gate
 from p2pgan.record.problems import KINDS
+from p2pgan.request.sources import Sources
 from p2pgan.views.exports.trackers import TRACKERS
 
 FOLDER = Path(__file__).parents[1] / "docs" / "reference"

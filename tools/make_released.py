@@ -194,7 +194,7 @@ def site_archive() -> bytes:
 
 def _write_run_with_masks(options: list[str]) -> None:
     """Writes two sites of bright squares, their run and some samples into the folder `masks`."""
-    from p2pgan.gan.joint import family
+    from p2pgan.images.joint import family
 
     def new_joint(*arguments: Any, build: Any = family.new_joint, **named: Any) -> Any:
         """Returns a generator whose masks are not empty, even after so short a training."""

@@ -27,7 +27,7 @@ Generated from `p2pgan/config/` by `python tools/make_settings.py`.
 from typing import Literal, TypedDict
 
 from p2pgan.api.argument_types import LossLike, RuleLike
-from p2pgan.api.paths import PathLike
+from p2pgan.paths import PathLike
 '''
 
 Struct = tuple[ast.ClassDef, list[str]]

@@ -69,16 +69,16 @@ PARTS: Final = {
         ),
     ),
     "patients": (
-        "plan/min_patients.py data/small_classes.py",
-        "plan/test_min_patients.py plan/test_mask_settings.py data/test_small_classes.py",
+        "images/min_patients.py images/small_classes.py",
+        "images/test_min_patients.py images/test_mask_settings.py images/test_small_classes.py",
     ),
     "checkpoints": (
         "gan/checkpoint.py protocol/checkpoints.py",
         "gan/test_checkpoint.py protocol/test_checkpoints.py",
     ),
     "step": (
-        "gan/joint/step.py gan/joint/momentum.py gan/joint/rates.py",
-        "gan/joint gan/sites/test_training.py",
+        "images/joint/step.py images/joint/momentum.py images/joint/rates.py",
+        "images/joint images/test_training.py",
     ),
 }
 """The modules of each part, below `p2pgan/`, and their tests, below `tests/`."""

@@ -7,11 +7,11 @@ import numpy.typing as npt
 from torch import Tensor, nn
 from torch.utils.data import DataLoader, Dataset
 
-from p2pgan.api.paths import PathLike
 from p2pgan.gan.modules.learner import Learner
 from p2pgan.gan.modules.model import Model, Task
 from p2pgan.gan.own_loss import Loss
 from p2pgan.mixing.own import Algorithm, Rule
+from p2pgan.paths import PathLike
 
 
 class Graph(Protocol):

@@ -10,9 +10,7 @@ from typing import Any, NamedTuple, cast
 import numpy as np
 
 from p2pgan.api.data import is_streamed, settings_of, streamed
-from p2pgan.api.paths import PathLike, absolute, temporary
 from p2pgan.api.settings import Settings
-from p2pgan.api.sources import Sources
 from p2pgan.config.image_form import sample_size
 from p2pgan.config.run import RunConfig
 from p2pgan.data.memory import MemoryImages
@@ -20,8 +18,10 @@ from p2pgan.errors import ConfigError, DataError, OverlayError, P2PGanError
 from p2pgan.gan.models import is_single, model, task_of
 from p2pgan.overlay import files
 from p2pgan.overlay.resolve import keep, overlay_of_graph
+from p2pgan.paths import PathLike, absolute, temporary
 from p2pgan.plan.own_code.loading import admit
 from p2pgan.plan.reading import picture_shape
+from p2pgan.request.sources import Sources
 from p2pgan.text.notes import warn
 from p2pgan.user_code import is_own as is_users
 

@@ -7,18 +7,23 @@ from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 from p2pgan.api.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.api.arguments import plain, read_arguments, with_settings
-from p2pgan.api.comparing import Planner
 from p2pgan.api.grid_progress import grid_progress
-from p2pgan.api.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from, recipe_named
-from p2pgan.api.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.api.progress import stderr_lines
-from p2pgan.api.releasing import sampler_for_figure
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
 from p2pgan.api.tracking import Track, Tracking
 from p2pgan.comparison import play
 from p2pgan.comparison.cluster.options import EngineName, cluster_from
+from p2pgan.comparison.comparing import Planner
 from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.grids import (
+    SEEDS_MAX,
+    GivenAxes,
+    base_of,
+    clock_for,
+    grid_from,
+    recipe_named,
+)
 from p2pgan.comparison.read import read
 from p2pgan.comparison.results import Results, read_results, write_results
 from p2pgan.comparison.tables import named_settings
@@ -26,6 +31,8 @@ from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, P2PGanError, unknown_name
+from p2pgan.images.release.releasing import sampler_for_figure
+from p2pgan.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.plan.prepare import with_model
 from p2pgan.results import saved
 from p2pgan.system.signals import deferred_sigterm

@@ -14,21 +14,21 @@ from torch import Tensor
 from torch.utils._pytree import tree_leaves
 from torch.utils.data import DataLoader, Dataset, IterableDataset, Subset, TensorDataset
 
-from p2pgan.api.paths import absolute, data_dir
 from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES, load
 from p2pgan.data.examples import NAMES, Examples, examples_of, read_examples
-from p2pgan.data.images import arrays, levels
-from p2pgan.data.images.arrays import IMAGES, LABELS, MASKS, ArrayPart, scaled_part
-from p2pgan.data.images.fitting import DARK
-from p2pgan.data.images.levels import OVERSHOOT
-from p2pgan.data.images.rules import Rules
 from p2pgan.data.memory import MemoryImages, Site, Stream, hold, place_of
-from p2pgan.data.own import CLASSES_MAX
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.gan.model import Model
 from p2pgan.gan.modules.copies import own_randomness
 from p2pgan.gan.modules.state import CPU, seeded
 from p2pgan.gan.modules.task_network import TaskNetwork
+from p2pgan.images.reading import arrays, levels
+from p2pgan.images.reading.arrays import IMAGES, LABELS, MASKS, ArrayPart, scaled_part
+from p2pgan.images.reading.fitting import DARK
+from p2pgan.images.reading.levels import OVERSHOOT
+from p2pgan.images.reading.own import CLASSES_MAX
+from p2pgan.images.reading.rules import Rules
+from p2pgan.paths import absolute, data_dir
 from p2pgan.pixels import to_float, to_uint8
 from p2pgan.text.notes import warn
 from p2pgan.user_code import blamed

@@ -10,7 +10,6 @@ from typing import Any
 
 from rich.console import Console
 
-from p2pgan.api.paths import data_dir
 from p2pgan.api.progress import STOPPING, STOPPING_ALL, RoundBar, VirtualBar, print_line
 from p2pgan.api.tracking import Tracking
 from p2pgan.comparison.cluster.spread import Failure
@@ -18,7 +17,8 @@ from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.comparison.training import Step
 from p2pgan.config.scorers import titles_of
-from p2pgan.data.images.fitting import reading_progress
+from p2pgan.images.reading.fitting import reading_progress
+from p2pgan.paths import data_dir
 from p2pgan.plan.placement import is_tried_for_room, placement_of
 from p2pgan.plan.prepare import prepare, with_model
 from p2pgan.sim.lockstep.simulation import Simulation

@@ -8,16 +8,16 @@ import msgspec
 
 from p2pgan.api.argument_types import AlgorithmLike, Images, ModelLike, OverlayLike
 from p2pgan.api.arguments import arguments_noted, read_arguments, with_settings
-from p2pgan.api.node_options import NodeOptions, Role
-from p2pgan.api.node_plan import plan_node
-from p2pgan.api.paths import PathLike, absolute
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
 from p2pgan.api.tracking import Track, Tracking
 from p2pgan.daemon import control
 from p2pgan.daemon.background import Background
+from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.errors import ConfigError, TransportError
 from p2pgan.gan.models import OWN_MODELS
+from p2pgan.paths import PathLike, absolute
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results import saved
 from p2pgan.user_code import is_own

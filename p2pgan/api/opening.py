@@ -3,10 +3,10 @@
 from typing import Any
 
 from p2pgan.api.argument_types import ModelLike
-from p2pgan.api.paths import PathLike, absolute
 from p2pgan.api.run import Kept, Run, open_run
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.config.values import check
+from p2pgan.paths import PathLike, absolute
 from p2pgan.plan.own_code.loading import admit
 
 

@@ -17,9 +17,9 @@ from rich.text import Text
 
 from p2pgan.api.tracking import Tracking
 from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES, main_metric
-from p2pgan.data.images.fitting import reading_progress
 from p2pgan.files import waiting_for_room
 from p2pgan.gan.scoring.scores import Scores
+from p2pgan.images.reading.fitting import reading_progress
 from p2pgan.record import schema
 from p2pgan.record.scores import mean_fid
 from p2pgan.sim.lockstep.simulation import Simulation

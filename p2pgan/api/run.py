@@ -17,25 +17,13 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from p2pgan.api import generators
 from p2pgan.api.argument_types import Images, ModelLike
 from p2pgan.api.arguments import plain
 from p2pgan.api.data import settings_of
-from p2pgan.api.evaluation import Evaluation, check_samples, quality_document, scores_document
-from p2pgan.api.generators import label_of
-from p2pgan.api.paths import PathLike, absolute, data_dir
-from p2pgan.api.releasing import (
-    LastCheck,
-    check_export,
-    sampler_for_figure,
-    sampler_for_release,
-    write_export,
-)
 from p2pgan.config.scorers import WITHOUT_CLASSES, titles_of, worded
 from p2pgan.config.sites import node_of
 from p2pgan.config.toml import to_tables
 from p2pgan.config.values import check
-from p2pgan.data.images.units import in_units
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, diverged, with_local
@@ -45,16 +33,32 @@ from p2pgan.gan.modules.game import PlainGan
 from p2pgan.gan.modules.model import Task, has
 from p2pgan.gan.modules.task_network import TaskNetwork, layer_of, task_samples
 from p2pgan.gan.sampler import Sampler, array_values, separated, squeezing, with_masks
+from p2pgan.images.reading.units import in_units
+from p2pgan.images.release.releasing import (
+    LastCheck,
+    check_export,
+    sampler_for_figure,
+    sampler_for_release,
+    write_export,
+)
 from p2pgan.overlay.graph import Topology, TrafficGraph
+from p2pgan.paths import PathLike, absolute, data_dir
 from p2pgan.pixels import Floats
 from p2pgan.plan.own_code.loading import admit
 from p2pgan.plan.scoring import spread_out
 from p2pgan.record.rundir import RunDirectory, is_summed_up, skimmed
 from p2pgan.record.schema import RunOutcome, Scores
-from p2pgan.results import saved
+from p2pgan.results import generators, saved
 from p2pgan.results.best_node import taken
 from p2pgan.results.finished import to_sample
+from p2pgan.results.generators import label_of
 from p2pgan.results.personal import personalise
+from p2pgan.results.run_evaluation import (
+    Evaluation,
+    check_samples,
+    quality_document,
+    scores_document,
+)
 from p2pgan.text.wording import count_text, names_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
@@ -568,7 +572,7 @@ class Run:
             site: the site's name, or its node id.
             force: must be true, since the erasing cannot be undone.
         """
-        from p2pgan.api.withdrawing import Withdrawal
+        from p2pgan.images.release.withdrawing import Withdrawal
 
         whole = saved.Run.open(self._whole) if self._whole else self._saved
         withdrawal = Withdrawal.of(whole, str(site))

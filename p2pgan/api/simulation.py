@@ -7,22 +7,22 @@ from typing import TYPE_CHECKING, Final, Literal, Unpack
 
 from p2pgan.api.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.api.arguments import read_arguments, with_settings
-from p2pgan.api.grids import recipe_layers
-from p2pgan.api.paths import PathLike, absolute, data_dir, temporary
-from p2pgan.api.planning import Request, Start, plan_run, resumed
 from p2pgan.api.progress import round_progress, stderr_lines, virtual_progress
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
-from p2pgan.api.sources import Sources
 from p2pgan.api.tracking import Track, Tracking
+from p2pgan.comparison.grids import recipe_layers
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
+from p2pgan.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.protocol.stopping import Chore
 from p2pgan.record.problems import warnings_of
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.request.planning import Request, Start, plan_run, resumed
+from p2pgan.request.sources import Sources
 from p2pgan.results import saved, sheets
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.system.signals import deferred_sigterm

@@ -11,9 +11,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 import msgspec
 import typer
 
-from p2pgan.api.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from, recipe_named
-from p2pgan.api.paths import data_dir
-from p2pgan.api.sources import Sources
 from p2pgan.cli.config import RecipeArgument
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import (
@@ -26,9 +23,19 @@ from p2pgan.cli.options import (
 )
 from p2pgan.cli.terminal import say
 from p2pgan.comparison.cluster.options import Cluster, cluster_from
+from p2pgan.comparison.grids import (
+    SEEDS_MAX,
+    GivenAxes,
+    base_of,
+    clock_for,
+    grid_from,
+    recipe_named,
+)
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import typed_value
 from p2pgan.errors import ConfigError, P2PGanError
+from p2pgan.paths import data_dir
+from p2pgan.request.sources import Sources
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.table import GROUPED, ambiguous, readings
 from p2pgan.text.wording import count_text, names_text
@@ -143,7 +150,7 @@ def compare(
 
     Example: p2pgan compare --data ./north --data ./south --data ./east --minutes 5
     """
-    from p2pgan.api.comparing import Planner
+    from p2pgan.comparison.comparing import Planner
     from p2pgan.comparison.directory import ComparisonDirectory
 
     named = recipe_named(recipe)
@@ -173,8 +180,8 @@ def compare(
 
 def _show(directory: ComparisonDirectory, *, json: bool) -> None:
     """Writes a comparison's tables and figures into its directory, and prints its main results."""
-    from p2pgan.api.releasing import sampler_for_figure
     from p2pgan.comparison.results import write_results
+    from p2pgan.images.release.releasing import sampler_for_figure
 
     results = write_results(directory, sampler_for_figure)
     if results.mixed:

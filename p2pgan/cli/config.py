@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 import typer
 from msgspec.structs import replace
 
-from p2pgan.api.grids import described, recipe_named
-from p2pgan.api.paths import PathLike
-from p2pgan.api.sources import Sources
 from p2pgan.cli.options import DataOption, JsonOption, built_in, recipe_names, values, with_sources
 from p2pgan.cli.terminal import print_columns, print_json, say
+from p2pgan.comparison.grids import described, recipe_named
 from p2pgan.config.reference import Setting, settings, table_meanings
 from p2pgan.config.toml import keys, unknown_key
 from p2pgan.errors import ConfigError
+from p2pgan.paths import PathLike
+from p2pgan.request.sources import Sources
 
 if TYPE_CHECKING:
     from p2pgan.plan.components import Clock

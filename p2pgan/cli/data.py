@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.api.paths import check_free, data_dir
-from p2pgan.api.sources import Sources
 from p2pgan.cli.group import group
 from p2pgan.cli.options import (
     PARTITION_HELP,
@@ -22,6 +20,8 @@ from p2pgan.cli.options import (
 )
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import DataError
+from p2pgan.paths import check_free, data_dir
+from p2pgan.request.sources import Sources
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
@@ -61,8 +61,8 @@ def check(
 
     Example: p2pgan data check ./scans --labels findings.csv
     """
-    from p2pgan.api.checking import checked, report_lines
-    from p2pgan.data.images.tree import CONTACT_SHEET
+    from p2pgan.images.checking import checked, report_lines
+    from p2pgan.images.reading.tree import CONTACT_SHEET
 
     if out is not None:
         if out.suffix.lower() != ".png":
@@ -138,7 +138,7 @@ def example(
     Example: p2pgan data example
     """
     from p2pgan.data.datasets import DATASETS, load
-    from p2pgan.data.example_sites import write_example_sites, write_mask_sites
+    from p2pgan.images.example_sites import write_example_sites, write_mask_sites
 
     if name not in DATASETS:
         raise DataError(

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pgan.api.paths import data_dir
 from p2pgan.cli.options import JsonOption
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import ConfigError
+from p2pgan.paths import data_dir
 
 if TYPE_CHECKING:
     from p2pgan.daemon.doctor import Finding, Place
@@ -126,9 +126,9 @@ def _place(overlay: str | None, id: str | None, keys: Path | None) -> Place | No
     """
     if overlay is None and id is None and keys is None:
         return None
-    from p2pgan.api.servers import behind_router
     from p2pgan.daemon.doctor import Place
     from p2pgan.daemon.network.keys import KEYS_FOLDER, check_member, id_by_key
+    from p2pgan.daemon.start.servers import behind_router
     from p2pgan.overlay import files
     from p2pgan.overlay.group_file import is_group
 

@@ -5,14 +5,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from p2pgan.api.group import new_settings
-from p2pgan.api.protection import weakenings
-from p2pgan.api.servers import machine_of
-from p2pgan.api.sources import Sources
 from p2pgan.cli.terminal import say
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.toml import config_from, flat, merge, nested
 from p2pgan.daemon.network.site_lines import place_text, read_sites
+from p2pgan.daemon.start.group import new_settings
+from p2pgan.daemon.start.protection import weakenings
+from p2pgan.daemon.start.servers import machine_of
 from p2pgan.errors import ConfigError, OverlayError, unknown_name
 from p2pgan.overlay import group_file
 from p2pgan.overlay.graph import Overlay, composed
@@ -26,6 +25,7 @@ from p2pgan.overlay.group_file import (
 )
 from p2pgan.plan.inheritance import SHAPING
 from p2pgan.plan.slots import with_secret_slots
+from p2pgan.request.sources import Sources
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR

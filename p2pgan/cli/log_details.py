@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
-from p2pgan.api.sources import Sources
 from p2pgan.cli.options import JsonOption
 from p2pgan.cli.results import ModelOption, RunArgument
 from p2pgan.cli.runs import run_argument
 from p2pgan.cli.terminal import print_json, print_lines, print_text
 from p2pgan.config.toml import keys_without_code
 from p2pgan.errors import ConfigError, P2PGanError
+from p2pgan.request.sources import Sources
 from p2pgan.types import Net
 
 if TYPE_CHECKING:
@@ -112,7 +112,7 @@ def _predicted(
     from msgspec.structs import replace
 
     from p2pgan.config.toml import RUN_TABLE, config_from
-    from p2pgan.plan.traffic_formulas import RunExtent, communication, predict
+    from p2pgan.request.traffic_formulas import RunExtent, communication, predict
 
     tables = {key: value for key, value in measured.config.items() if key != RUN_TABLE}
     config = config_from(tables, at=at)

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from p2pgan.api.paths import check_free
 from p2pgan.cli.dashboard import KeysOption, mirror_of
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.log_details import Run
 from p2pgan.cli.options import TRACKERS_HELP, ForceOption, JsonOption, values_of
 from p2pgan.cli.terminal import print_json
 from p2pgan.errors import ConfigError, RecordError
+from p2pgan.paths import check_free
 
 if TYPE_CHECKING:
     pass

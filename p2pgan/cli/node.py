@@ -5,13 +5,13 @@ from typing import Annotated
 
 import typer
 
-from p2pgan.api.node_options import NodeOptions, Role
-from p2pgan.api.sources import Sources
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.node_control import checkpoint, pause, peers, resume, scores, status, stop
 from p2pgan.cli.options import TrackOption, values_of, with_sources
 from p2pgan.cli.terminal import say
+from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.request.sources import Sources
 
 app = group("Start one daemon, or query and control running ones.")
 
@@ -147,10 +147,10 @@ def start(
     options = NodeOptions(id, role, address, advertise, run, out, resume, http, insecure, data)
     with ended_by_interrupt():  # until the node's loop takes over
         options.check_places(join)
-        from p2pgan.api.node_plan import plan_node
         from p2pgan.api.tracking import Tracking
         from p2pgan.daemon import process
         from p2pgan.daemon.console import notes_through, unblocked
+        from p2pgan.daemon.start.node_plan import plan_node
 
         tracking = Tracking(track, "--track")
         with unblocked(say) as tell, notes_through(tell):

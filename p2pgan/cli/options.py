@@ -20,8 +20,8 @@ from typing import Annotated, Any, Final, Literal, get_args
 
 import typer
 
-from p2pgan.api.paths import absolute
-from p2pgan.api.sources import Sources
+from p2pgan.paths import absolute
+from p2pgan.request.sources import Sources
 
 BUILT_IN: Final = Path(__file__).with_name("built_in.json")
 

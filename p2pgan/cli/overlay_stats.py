@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from p2pgan.cli.gossip_forecast import forecast, scheduled_forecast
 from p2pgan.overlay.analysis import cuts, stats
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.schedules import consensus, schedule_of
-from p2pgan.plan.gossip_forecast import forecast, scheduled_forecast
 from p2pgan.seeds import EVERYONE, stream
 
 LEGEND: Final = """\

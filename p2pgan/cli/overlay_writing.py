@@ -8,8 +8,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.api.paths import check_free
-from p2pgan.api.sources import Sources
 from p2pgan.cli.options import (
     OVERLAY_HELP,
     ForceOption,
@@ -20,6 +18,8 @@ from p2pgan.cli.options import (
 )
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import OverlayError
+from p2pgan.paths import check_free
+from p2pgan.request.sources import Sources
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.types import COORDINATOR
 
@@ -215,8 +215,8 @@ def new(
         _put_out(overlay, out, format, force=force, as_json=as_json)
         return
 
-    from p2pgan.api.group import check_group
     from p2pgan.cli import group_file
+    from p2pgan.daemon.start.group import check_group
 
     _check_json(out, format)
     changes = group_file.Changes(

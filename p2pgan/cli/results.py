@@ -103,7 +103,7 @@ def export(
 
     Example: p2pgan export runs/demo --out generator.pt2
     """
-    from p2pgan.api.releasing import check_export, write_export
+    from p2pgan.images.release.releasing import check_export, write_export
 
     check_export(out, is_own=is_own(model or ""), force=force)
     opened = open_run(run, model, checkpoint)
@@ -146,10 +146,10 @@ def audit(
 
     Example: p2pgan audit runs/demo --out audit.html
     """
-    from p2pgan.api import audit as audits
-    from p2pgan.api.evaluation import Evaluation
-    from p2pgan.api.generators import check_file, choose
+    from p2pgan.images.audit import report as audits
     from p2pgan.results.export import is_audit
+    from p2pgan.results.generators import check_file, choose
+    from p2pgan.results.run_evaluation import Evaluation
 
     if fail_on is not None and fail_on not in _FAILING:
         raise unknown_name(ConfigError, "an outcome", fail_on, _FAILING, "--fail-on")
@@ -187,7 +187,7 @@ def withdraw(
 
     Example: p2pgan withdraw runs/demo north
     """
-    from p2pgan.api.withdrawing import Withdrawal
+    from p2pgan.images.release.withdrawing import Withdrawal
     from p2pgan.results.saved import Run
 
     withdrawal = Withdrawal.of(Run.open(run), site)

@@ -95,11 +95,11 @@ def sample(
     """
     import numpy as np
 
-    from p2pgan.api import generators
-    from p2pgan.api.generators import label_of
-    from p2pgan.api.releasing import sampler_for_release
-    from p2pgan.data.images.units import in_units
     from p2pgan.gan.sampler import with_masks
+    from p2pgan.images.reading.units import in_units
+    from p2pgan.images.release.releasing import sampler_for_release
+    from p2pgan.results import generators
+    from p2pgan.results.generators import label_of
     from p2pgan.results.sheets import side_by_side
 
     kind = "" if out.is_dir() else out.suffix
@@ -152,8 +152,8 @@ def sample(
 
 
 def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
-    from p2pgan.api.generators import check_file
     from p2pgan.results.export import check_folder
+    from p2pgan.results.generators import check_file
 
     if not is_folder:
         if out.suffix not in (".npz", ".npy", ".png", ".gif"):

@@ -104,9 +104,9 @@ def score(
 
     Example: p2pgan score runs/demo --samples 10000 --quality
     """
-    from p2pgan.api.evaluation import Evaluation, quality_document, scores_document
-    from p2pgan.api.generators import check_file, choose
     from p2pgan.cli.score_tables import print_document
+    from p2pgan.results.generators import check_file, choose
+    from p2pgan.results.run_evaluation import Evaluation, quality_document, scores_document
 
     copies = copies or picture is not None
     has_rows = quality or scorer is not None or not (utility or copies)
@@ -178,8 +178,8 @@ def personalise(
 
     Example: p2pgan personalise runs/demo --iterations 100
     """
-    from p2pgan.api.paths import data_dir
     from p2pgan.cli.score_tables import print_personal
+    from p2pgan.paths import data_dir
     from p2pgan.results import personal
 
     admit("train.loss", loss)

@@ -9,7 +9,6 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
-from p2pgan.api.generators import COPIES_WARNING
 from p2pgan.cli.terminal import print_json, print_whole
 from p2pgan.config.scorers import (
     FEW_TESTS,
@@ -20,6 +19,7 @@ from p2pgan.config.scorers import (
 )
 from p2pgan.gan.scoring.quality import TOO_MANY
 from p2pgan.record.scores import QUALITY_FIGURES, mean_margin
+from p2pgan.results.generators import COPIES_WARNING
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text
 from p2pgan.views.terminal.tables import quality_head

@@ -8,8 +8,6 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal, NamedTuple
 
 import typer
 
-from p2pgan.api.grids import recipe_layers
-from p2pgan.api.sources import Sources
 from p2pgan.cli.config import RecipeArgument, print_recipes
 from p2pgan.cli.ending import exit_unless_well, print_ending, second_interrupt_exits
 from p2pgan.cli.options import (
@@ -26,14 +24,16 @@ from p2pgan.cli.options import (
 )
 from p2pgan.cli.runs import run_option
 from p2pgan.cli.terminal import say
+from p2pgan.comparison.grids import recipe_layers
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys_without_code, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
+from p2pgan.request.sources import Sources
 
 if TYPE_CHECKING:
-    from p2pgan.api.planning import Resumed, Start
     from p2pgan.api.tracking import Tracking
     from p2pgan.record.rundir import RunDirectory
+    from p2pgan.request.planning import Resumed, Start
     from p2pgan.sim.parallel.ranks import Place
 
 
@@ -87,8 +87,8 @@ def simulate(
     if list_:
         print_recipes(as_json=json)
         return
-    from p2pgan.api.planning import Request, plan_run
     from p2pgan.api.tracking import Tracking
+    from p2pgan.request.planning import Request, plan_run
     from p2pgan.text.notes import unheard
 
     sources, place = sources.with_data(data or ()), place_from(os.environ)
@@ -96,7 +96,7 @@ def simulate(
     tracking = Tracking(track if is_first else None, "--track", resume)
     output = _Output(tracking, json, pictures)
     if resume is not None:
-        from p2pgan.api.planning import resumed
+        from p2pgan.request.planning import resumed
 
         if replay is not None or train is not None:
             raise ConfigError(
@@ -129,7 +129,7 @@ class _Output(NamedTuple):
 
 
 def _resume(run: Resumed, place: Place | None, output: _Output) -> None:
-    from p2pgan.api.time_limit import no_common_clock
+    from p2pgan.request.time_limit import no_common_clock
 
     if run.minutes and place is not None:
         raise no_common_clock()

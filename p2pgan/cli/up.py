@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.api.paths import data_dir
-from p2pgan.api.sources import Sources
 from p2pgan.cli.ending import exit_unless_well, print_ending
 from p2pgan.cli.options import (
     RESUME_HELP,
@@ -23,6 +21,8 @@ from p2pgan.cli.options import (
 )
 from p2pgan.cli.runs import run_option
 from p2pgan.errors import ConfigError
+from p2pgan.paths import data_dir
+from p2pgan.request.sources import Sources
 
 if TYPE_CHECKING:
     from p2pgan.api.tracking import Tracking
@@ -76,7 +76,7 @@ def up(
     warm_up()  # lets the children's slow imports overlap with this process's
     from p2pgan.daemon.up import supervisor
     from p2pgan.daemon.up.processes import RestartPolicy
-    from p2pgan.data.images.fitting import reading_progress
+    from p2pgan.images.reading.fitting import reading_progress
 
     policy = RestartPolicy(when=restart.value, most=restart_max)
     with (
@@ -103,9 +103,9 @@ def _config_and_directory(
         RecordError: if `resume` is not a run directory.
     """
     if resume is None:
-        from p2pgan.api.planning import Request, plan_run
         from p2pgan.cli.terminal import say
         from p2pgan.plan.loaded import LoadedPlan
+        from p2pgan.request.planning import Request, plan_run
 
         plan = plan_run(Request.of(sources, "daemons"), say, say).plan
         assert isinstance(plan, LoadedPlan)

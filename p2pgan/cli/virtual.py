@@ -6,12 +6,12 @@ from tempfile import TemporaryDirectory
 import typer
 from rich.console import Console
 
-from p2pgan.api.planning import Start, prepared
 from p2pgan.api.simulation import simulated
 from p2pgan.api.tracking import Tracking
 from p2pgan.cli.ending import exit_unless_well, print_ending
 from p2pgan.errors import ConfigError
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.request.planning import Start, prepared
 from p2pgan.sim.virtual import replay
 from p2pgan.text.wording import count_text
 

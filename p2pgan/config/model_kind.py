@@ -18,7 +18,7 @@ others have a pattern of names."""
 
 
 class _Traits(NamedTuple):
-    """The facts about a family. What it does with tensors is in `gan/sites/family.py`."""
+    """The facts about a family. What it does with tensors is in `gan/family.py`."""
 
     side_min: int = 0
     """The smallest side in pixels that a name may give; 0 if the family's names give none."""

@@ -34,7 +34,7 @@ from p2pgan.daemon.startup import (
 from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched
-from p2pgan.gan.joint.lanes import LANES_MAX
+from p2pgan.images.joint.lanes import LANES_MAX
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
 from p2pgan.node.tape import Tape, TapeHeader

@@ -1,4 +1,1 @@
-"""Data sets, their partition into shards, and batches.
-
-`benchmarks/` reads MNIST and CIFAR-10; `images/` reads users' folders, archives and arrays.
-"""
+"""Data sets, their partition into shards, and batches. `benchmarks/` reads MNIST and CIFAR-10."""

@@ -17,9 +17,9 @@ from torch import Tensor
 
 from p2pgan.config.model_kind import ModelKind, model_kind
 from p2pgan.errors import ConfigError
+from p2pgan.gan.family import Family
 from p2pgan.gan.layers import LEAKY_SLOPE, Layer, Linear, Slot, signature_of
 from p2pgan.gan.losses import Objective
-from p2pgan.gan.sites.family import Family
 from p2pgan.types import Net
 
 Init = Literal["he", "glorot"]
@@ -182,7 +182,7 @@ class Model:
     objective: Objective | None = None
     """The loss of a single network (see `single`), or `None` for a GAN."""
     sites: tuple[int, ...] = ()
-    """The shape of a site model's table of groups (`p2pgan.gan.sites`); empty for other models."""
+    """The shape of a site model's table of groups (`p2pgan.images`); empty for other models."""
     step: Literal["", "own", "autograd"] = ""
     """The kind of training step: `own` for a user's `Task`, and `autograd` for a GAN whose
     discriminator takes labels or returns several logits per image."""

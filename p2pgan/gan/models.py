@@ -352,10 +352,10 @@ def _named(kind: ModelKind) -> Model:
 
         return (PartsFamily if kind.slots else AveragedFamily).named(kind, 0)
     if kind.is_fitted:
-        from p2pgan.gan.mixture.family import MixtureFamily
+        from p2pgan.images.mixture.family import MixtureFamily
 
         return MixtureFamily.named(kind, 0)
-    from p2pgan.gan.joint.family import JointFamily
+    from p2pgan.images.joint.family import JointFamily
 
     return JointFamily.named(kind, 0)
 

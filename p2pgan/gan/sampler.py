@@ -14,9 +14,9 @@ from torch import Tensor, nn
 from p2pgan.config.image_form import Meaning, ratio_of, sample_size
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import diverged, with_local
-from p2pgan.gan.joint.networks import JointGenerator
 from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
 from p2pgan.gan.model import Model
+from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.pixels import Floats, ImagesU8, to_uint8
 from p2pgan.seeds import EVERYONE, stream
 

@@ -3,7 +3,7 @@
 A cohort supplies the networks, optimizers, batches and random streams, and takes care of exchanges
 and checkpoints. A task supplies the training step; one that has state of its own also has
 the methods `remember` and `recall`, and one that follows the rounds has `align`. The tasks of the
-site models are in `p2pgan.gan.sites`.
+site models are in `p2pgan.images`.
 
 Shape letters: N nodes, K steps.
 """

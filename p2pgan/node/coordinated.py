@@ -5,6 +5,7 @@ from functools import partial
 
 import numpy as np
 
+from p2pgan.images.joint.md_joint import JointPayloads
 from p2pgan.mixing.coordinator import asked, count, first_places, moved, replacement, select
 from p2pgan.mixing.secure_sum import least_of, most_bytes
 from p2pgan.node.jobs import NodeWork
@@ -18,7 +19,9 @@ from p2pgan.node.machine_inputs import (
     sealing,
     sum_settings,
 )
+from p2pgan.node.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.node.saving import NodePlace
+from p2pgan.node.updates import most_update_bytes
 from p2pgan.node.vectors import (
     of_discriminators,
     of_feedback,
@@ -35,9 +38,6 @@ from p2pgan.node.work.fl_gan import (
 )
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.md_gan import Parties, Payloads, discriminator_bytes
-from p2pgan.plan.md_joint import JointPayloads
-from p2pgan.plan.updates import most_update_bytes
 from p2pgan.protocol.coordinator.settings import (
     CoordinatorSettings,
     FlGan,

@@ -21,11 +21,11 @@ from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.model import Network
 from p2pgan.mixing import attacks
 from p2pgan.mixing.guard import Segment, UsualNorms
+from p2pgan.node.md_gan import Parties, Payloads
 from p2pgan.node.saving import NodePlace
+from p2pgan.node.updates import read_update
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.md_gan import Parties, Payloads
 from p2pgan.plan.plan import Plan
-from p2pgan.plan.updates import read_update
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -213,7 +213,7 @@ def of_updates(plan: LoadedPlan, place: NodePlace) -> Inspection:
 def _of_changes(plan: Plan) -> Inspection:
     """Builds the norm check for worker updates that hold weight changes followed by a loss.
 
-    `p2pgan.plan.updates` defines that format. The loss only has to be finite.
+    `p2pgan.node.updates` defines that format. The loss only has to be finite.
     """
     pieces = []
     for net, network in plan.model.networks.items():

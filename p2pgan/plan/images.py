@@ -19,16 +19,22 @@ from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.values import check
 from p2pgan.data.datasets import DATASETS, FOLDER, MEMORY, OWN, SITES, Dataset, Split, kind_of, load
 from p2pgan.data.examples import read_examples
-from p2pgan.data.images.arrays import ArrayPart
-from p2pgan.data.images.fitting import fitted_arrays
-from p2pgan.data.images.rules import room_for
 from p2pgan.data.memory import is_held
-from p2pgan.data.own import OwnImages, existing_folder, folder_at, own_of_examples, site_places
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import USUAL_MODEL, model, task_of
+from p2pgan.images.min_patients import without_unlisted
+from p2pgan.images.reading.arrays import ArrayPart
+from p2pgan.images.reading.fitting import fitted_arrays
+from p2pgan.images.reading.own import (
+    OwnImages,
+    existing_folder,
+    folder_at,
+    own_of_examples,
+    site_places,
+)
+from p2pgan.images.reading.rules import room_for
 from p2pgan.overlay.graph import composed
 from p2pgan.pixels import Indices
-from p2pgan.plan.min_patients import without_unlisted
 from p2pgan.plan.reading import check_labeled, read_sites, reading_rules, wanted_shape
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.notes import Say, unheard

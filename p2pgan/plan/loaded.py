@@ -23,8 +23,8 @@ from p2pgan.errors import CheckpointError
 from p2pgan.files import is_file
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
+from p2pgan.gan.family import Setup, SiteImages
 from p2pgan.gan.hardware import Hardware
-from p2pgan.gan.joint.site_table import move_sites
 from p2pgan.gan.judges import Asking
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.model import Model
@@ -32,9 +32,9 @@ from p2pgan.gan.modules.game import ModuleGame
 from p2pgan.gan.players import CARRIED_MAX
 from p2pgan.gan.scoring import sums as sums_module
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.gan.sites.family import Setup, SiteImages
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
+from p2pgan.images.joint.site_table import move_sites
 from p2pgan.overlay.group_file import history_of
 from p2pgan.plan import own_step
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches

@@ -13,7 +13,7 @@ from torch import Tensor
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import Trainees
-from p2pgan.gan.sites.groups import Merger
+from p2pgan.gan.size_table import Merger
 from p2pgan.mixing import own
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.attacks import strength_of

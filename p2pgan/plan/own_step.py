@@ -21,7 +21,6 @@ from p2pgan.config.values import check
 from p2pgan.data.datasets import FOLDER, SITES, Dataset
 from p2pgan.data.examples import Examples, read_examples
 from p2pgan.data.memory import Stream
-from p2pgan.data.own import site_places
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.checkpoint import load, with_local
 from p2pgan.gan.cohort import Cohort, Trainees
@@ -33,6 +32,7 @@ from p2pgan.gan.modules.model import has
 from p2pgan.gan.modules.stepping import OwnStep, in_range, on_device
 from p2pgan.gan.modules.task_network import TaskLayer, layer_of, numbers_of
 from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.images.reading.own import site_places
 from p2pgan.pixels import as_inputs, to_float
 from p2pgan.plan.images import dealt
 from p2pgan.plan.reading import held_images

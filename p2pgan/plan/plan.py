@@ -28,7 +28,7 @@ from p2pgan.gan.models import model
 from p2pgan.gan.modules.task_network import as_started
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.scoring.sums import SharedReference
-from p2pgan.gan.sites.groups import SizeTable, counts_guarded
+from p2pgan.gan.size_table import SizeTable, counts_guarded
 from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing import attacks
 from p2pgan.mixing.algorithms import Algorithm

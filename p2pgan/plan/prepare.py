@@ -24,6 +24,7 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import USUAL_MODEL, fitting_model, model
 from p2pgan.gan.scoring import sums
+from p2pgan.images.min_patients import protected
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
@@ -51,7 +52,6 @@ from p2pgan.plan.images import (
 )
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import with_schedule
-from p2pgan.plan.min_patients import protected
 from p2pgan.plan.own_step import completed, streams_of
 from p2pgan.plan.placement import is_tried_for_room, placement_of
 from p2pgan.plan.plan import classes_of, model_of, overlay_of

@@ -13,16 +13,16 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
-from p2pgan.data.briefing import plan_lines
 from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, Split, kind_of
-from p2pgan.data.held_out import ImageSpec
-from p2pgan.data.images import cache
-from p2pgan.data.images.plan import Place, planned
-from p2pgan.data.images.rules import Rules
 from p2pgan.data.memory import MemoryImages, held, is_held
-from p2pgan.data.own import OwnImages, read_folders, read_own, site_places
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import is_single, task_of
+from p2pgan.images.reading import cache
+from p2pgan.images.reading.briefing import plan_lines
+from p2pgan.images.reading.held_out import ImageSpec
+from p2pgan.images.reading.own import OwnImages, read_folders, read_own, site_places
+from p2pgan.images.reading.plan import Place, planned
+from p2pgan.images.reading.rules import Rules
 from p2pgan.text.notes import Say
 from p2pgan.text.wording import count_text
 from p2pgan.user_code import is_own

@@ -16,11 +16,12 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import EFFICIENTNET, RANDOM
 from p2pgan.config.toml import value_of
 from p2pgan.data.datasets import OWN, SITES, kind_of
-from p2pgan.data.images.mask_survey import agreed_labels
 from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.gan.joint.family import has_critic
 from p2pgan.gan.models import fitting_site_model, is_single, model
 from p2pgan.gan.scoring import dino, efficientnet, resnet
+from p2pgan.images.joint.family import has_critic
+from p2pgan.images.min_patients import NoLargeClassError, small_sites
+from p2pgan.images.reading.mask_survey import agreed_labels
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.plan import compatibility
 from p2pgan.plan.compatibility import Conflict
@@ -35,7 +36,6 @@ from p2pgan.plan.inheritance import (
     renames_classes,
     with_new_classes,
 )
-from p2pgan.plan.min_patients import NoLargeClassError, small_sites
 from p2pgan.plan.prepare import check_images
 from p2pgan.plan.reading import (
     can_stretch,

@@ -16,15 +16,15 @@ from p2pgan.config.toml import own_code
 from p2pgan.config.training import SamplesConfig
 from p2pgan.data.datasets import FOLDER, SITES, kind_of
 from p2pgan.data.examples import Examples
-from p2pgan.data.images import sources
-from p2pgan.data.images.cache import usual_store
-from p2pgan.data.images.plan import Place, planned, why_no_classes
-from p2pgan.data.images.sources import Survey, class_names
-from p2pgan.data.images.words import may_be_patients
-from p2pgan.data.own import folder_at, site_places
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import fitting_model, fitting_site_model, is_single, model
+from p2pgan.images.reading import sources
+from p2pgan.images.reading.cache import usual_store
+from p2pgan.images.reading.own import folder_at, site_places
+from p2pgan.images.reading.plan import Place, planned, why_no_classes
+from p2pgan.images.reading.sources import Survey, class_names
+from p2pgan.images.reading.words import may_be_patients
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family

@@ -11,9 +11,9 @@ from dataclasses import replace
 from typing import Final
 
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.joint.networks import JointGenerator
 from p2pgan.gan.model import Model
-from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.gan.size_table import SizeTable
+from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import Slots, history_of, slots_of, with_slots
 from p2pgan.types import COORDINATOR

@@ -14,9 +14,9 @@ from typing import Final
 import msgspec
 
 from p2pgan.data.datasets import Split
-from p2pgan.data.images.cache import private
 from p2pgan.errors import RecordError
 from p2pgan.files import is_file, made_whole
+from p2pgan.images.reading.cache import private
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory
 

@@ -528,7 +528,7 @@ class Findings(msgspec.Struct, frozen=True, kw_only=True):
     masks: Annotated[tuple[_MaskMark, ...], msgspec.Meta(max_length=MAX_MASK_MARKS)] | UnsetType = (
         UNSET
     )
-    """What the sites' masks hold, in the notation of `data.images.mask_survey`."""
+    """What the sites' masks hold, in the notation of `images.reading.mask_survey`."""
     readiness: Annotated[bytes, msgspec.Meta(max_length=MAX_LISTED)] = b""
     """A counter for each node, which is odd while it is ready to train; empty until one is."""
     edition: _Code | UnsetType = UNSET

@@ -1,7 +1,7 @@
 """Messages and bytes by kind, measured from the log and compared with predictions.
 
 A node's `traffic` records are used if it has any, else its sent vectors. Predictions come from
-`p2pgan.plan.traffic_formulas`, since they need model sizes.
+`p2pgan.request.traffic_formulas`, since they need model sizes.
 """
 
 from collections import Counter

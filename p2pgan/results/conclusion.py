@@ -22,6 +22,7 @@ from p2pgan.gan.checkpoint import load, save
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.gan.scoring.search import Search, in_parts
+from p2pgan.images.mask_check import unlike_masks
 from p2pgan.plan.fingerprint import fingerprint_of
 from p2pgan.plan.inheritance import header_of_start
 from p2pgan.plan.loaded import LoadedPlan
@@ -34,7 +35,6 @@ from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import Problem, RunOutcome, Scores
 from p2pgan.record.verdict import LEEWAY
 from p2pgan.results.gaps import gaps_of, shortness
-from p2pgan.results.mask_check import unlike_masks
 from p2pgan.seeds import EVERYONE, stream
 
 _EXAMINED_MAX: Final = 3

@@ -25,7 +25,6 @@ from p2pgan import __version__
 from p2pgan.config.image_form import Meaning, Units, units_of
 from p2pgan.config.scorers import worded
 from p2pgan.data.datasets import OWN
-from p2pgan.data.images.units import encoded, in_units
 from p2pgan.data.sheets import mask_file, png_sheet
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import entries_of, made_whole
@@ -33,6 +32,7 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.exports import describes, encode, plain_generator, usage
 from p2pgan.gan.modules.model import has
 from p2pgan.gan.sampler import Sampler, Shares, array_values, even_shares, pairs, unknown_classes
+from p2pgan.images.reading.units import encoded, in_units
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.fingerprint import digest_of
 from p2pgan.plan.guarantee import ELSEWHERE

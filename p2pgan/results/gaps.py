@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 from torch import Tensor
 
 from p2pgan.config.run import RunConfig
+from p2pgan.gan.family import Finding
 from p2pgan.gan.model import Model
 from p2pgan.gan.sampler import unknown_classes
-from p2pgan.gan.sites.family import Finding
 from p2pgan.plan.plan import Plan
 from p2pgan.record.problems import disagreement_text
 from p2pgan.record.rundir import RunDirectory

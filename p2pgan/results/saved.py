@@ -20,9 +20,7 @@ from p2pgan.config.toml import config_from, read_settings, without_code
 from p2pgan.config.training import ScoreConfig
 from p2pgan.config.values import check
 from p2pgan.data.benchmarks.catalog import LABELS
-from p2pgan.data.briefing import without_plan
 from p2pgan.data.datasets import OWN
-from p2pgan.data.images.cache import remembered
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.gan.checkpoint import Checkpoint, about_of, diverged, load, with_local
@@ -34,11 +32,13 @@ from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.sampler import Sampler, array_values, stretched
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
+from p2pgan.images.min_patients import unlisted_classes
+from p2pgan.images.reading.briefing import without_plan
+from p2pgan.images.reading.cache import remembered
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.min_patients import unlisted_classes
 from p2pgan.plan.plan import model_of
 from p2pgan.plan.prepare import prepare_results
 from p2pgan.plan.scoring import sample_noise, spread_out

@@ -8,10 +8,10 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pgan.api.new_settings import settings_of_new_run
-from p2pgan.api.planning import Request, choose_settings, plan_run
-from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from, flat, read_settings
+from p2pgan.request.planning import Request, choose_settings, plan_run
+from p2pgan.request.sources import Sources
 
 
 def test_a_value_that_the_user_has_set_is_told_from_one_that_follows():
@@ -64,7 +64,7 @@ def test_config_shows_what_would_run(way, seed, tmp_path, monkeypatch):
     chosen = {"algorithm": "gossip", "nodes": 3}
     chosen |= {key: rng.choice(values) for key, values in CHOICES.items() if rng.random() < 0.4}
     words = [word for key, value in chosen.items() for word in ("--set", f"{key}={value}")]
-    monkeypatch.setattr("p2pgan.api.node_plan.check_addresses", Mock())
+    monkeypatch.setattr("p2pgan.daemon.start.node_plan.check_addresses", Mock())
     for begins in (
         "sim.lockstep.simulation.Simulation.__init__",
         "sim.virtual.run.VirtualRun.__post_init__",
@@ -108,7 +108,7 @@ def test_config_fits_a_time_limit_as_a_comparison_does(tmp_path, monkeypatch, no
     monkeypatch.setattr(
         "p2pgan.sim.lockstep.simulation.Simulation.__init__", Mock(side_effect=BegunError)
     )
-    monkeypatch.setattr("p2pgan.api.briefing.Forecast.cores", 4)
+    monkeypatch.setattr("p2pgan.request.briefing.Forecast.cores", 4)
     shown, _ = settings_of_new_run(Sources({"minutes": 2}), "compare", (), print)
     words = f"compare --algorithms gossip --minutes 2 --out {tmp_path}"
     assert isinstance(CliRunner().invoke(app, words.split()).exception, BegunError)

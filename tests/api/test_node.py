@@ -12,9 +12,9 @@ import torch
 
 import p2pgan
 from p2pgan.api import node as nodes
-from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon import background, control
+from p2pgan.daemon.start.node_options import NodeOptions, Role
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.scoring.scores import Scores

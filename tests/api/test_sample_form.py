@@ -10,11 +10,11 @@ from PIL import Image
 from typer.testing import CliRunner
 
 import p2pgan
-from p2pgan.api.other_sites import _introduction, _of_running, _surveys
 from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import told_settings
 from p2pgan.daemon.joining import settings_of
+from p2pgan.daemon.start.other_sites import _introduction, _of_running, _surveys
 from p2pgan.errors import ConfigError
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare

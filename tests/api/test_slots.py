@@ -9,8 +9,8 @@ import torch
 from zmq.utils import z85
 
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.joint.site_table import SiteTable, move_sites
 from p2pgan.gan.models import model
+from p2pgan.images.joint.site_table import SiteTable, move_sites
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import as_group, code_of, following, slots_of
 from p2pgan.plan.slots import follow_names, moves_of, size_table_of, with_secret_slots

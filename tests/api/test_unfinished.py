@@ -8,11 +8,11 @@ import torch
 from safetensors.torch import load_file
 
 import p2pgan
-from p2pgan.api.planning import Request, Start, choose_settings, prepared
 from p2pgan.api.simulation import simulated
-from p2pgan.api.sources import Sources
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.joint.site_table import SiteTable
+from p2pgan.images.joint.site_table import SiteTable
+from p2pgan.request.planning import Request, Start, choose_settings, prepared
+from p2pgan.request.sources import Sources
 from p2pgan.results import saved
 from p2pgan.sim.lockstep.gossip import Lockstep
 

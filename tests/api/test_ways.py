@@ -10,23 +10,23 @@ import pytest
 from typer.testing import CliRunner
 
 import p2pgan
-from p2pgan.api.comparing import Planner
-from p2pgan.api.node_options import NodeOptions, Role
-from p2pgan.api.node_plan import plan_node
-from p2pgan.api.planning import Daemon, Request, choose_settings
-from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
+from p2pgan.comparison.comparing import Planner
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid
 from p2pgan.comparison.play import WAYS
 from p2pgan.config.toml import flat, read_settings, to_tables, to_toml
 from p2pgan.daemon import joining
+from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.plan import compatibility, prepare
 from p2pgan.protocol.links.charter import Charter
+from p2pgan.request.planning import Daemon, Request, choose_settings
+from p2pgan.request.sources import Sources
 from tests.ports import free_addresses
 from tests.sites import write_shaded
 

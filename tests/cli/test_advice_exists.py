@@ -12,9 +12,9 @@ import pytest
 import typer
 
 import p2pgan
-from p2pgan.api.sources import Sources
 from p2pgan.config.toml import keys
 from p2pgan.errors import P2PGanError
+from p2pgan.request.sources import Sources
 from tests.docs.parsing import ROOT_COMMAND, leaf_commands
 
 PACKAGE = Path(p2pgan.__file__).parent

@@ -9,7 +9,6 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from p2pgan.api.sources import Sources
 from p2pgan.cli.app import main
 from p2pgan.config.toml import to_tables
 from p2pgan.gan.models import BUILT_IN
@@ -17,6 +16,7 @@ from p2pgan.plan import compatibility
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import with_model
 from p2pgan.record import verdict
+from p2pgan.request.sources import Sources
 from tests.docs.parsing import leaf_commands
 from tests.sites import write_shaded, write_sites
 

@@ -8,9 +8,9 @@ import pytest
 import torch
 from typer.testing import CliRunner
 
-from p2pgan.api.audit import _store
 from p2pgan.cli.app import app
 from p2pgan.gan.scoring.leaks import Attack, Estimate
+from p2pgan.images.audit.report import _store
 from tests.sites import write_sites
 from tools.studies.audit import patterns
 
@@ -74,7 +74,7 @@ def test_a_small_site_is_audited_by_its_own_part_and_a_script_can_gate_on_it(tmp
     (tmp_path / "sites").mkdir()
     np.savez("sites/small.npz", x_train=images[:12], x_test=images[12:150])
     np.savez("sites/large.npz", x_train=images[160:], x_test=images[150:160])
-    monkeypatch.setattr("p2pgan.api.audit._SAMPLES", 500)
+    monkeypatch.setattr("p2pgan.images.audit.report._SAMPLES", 500)
     quick = "--no-pictures --set score.samples=20 --set score.scorer=random"
     private = "--set privacy.epsilon=1000 --set site.min_patients=12"
     done(f"simulate --dataset sites:sites --out run {private} {quick}")
@@ -96,7 +96,7 @@ def test_an_audit_of_other_images_than_those_of_the_training_does_not_pass(tmp_p
     monkeypatch.chdir(tmp_path)
     images = patterns(np.random.default_rng(0).standard_normal((260, 25)))[:, 0]
     np.savez("scans.npz", x_train=images[:200], x_test=images[200:])
-    monkeypatch.setattr("p2pgan.api.audit._SAMPLES", 500)
+    monkeypatch.setattr("p2pgan.images.audit.report._SAMPLES", 500)
     quick = "--set score.samples=20 --set score.scorer=random"
     done(f"train scans.npz --out run -i 2 {quick}")
     assert "have changed" not in done("audit run")

@@ -7,10 +7,10 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from p2pgan.api.sources import Sources
 from p2pgan.cli.compare import compare, grid_of
 from p2pgan.comparison.grid import Grid
 from p2pgan.errors import ConfigError, P2PGanError
+from p2pgan.request.sources import Sources
 from p2pgan.sim.lockstep.gossip import Lockstep
 
 TINY = ["-i", "4", "--exchange-every", "2", "--set", "score.samples=20", "--device", "cpu"]

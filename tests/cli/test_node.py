@@ -15,13 +15,13 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.cli import node as commands
 from p2pgan.cli.app import app
 from p2pgan.cli.node_control import _tell_faults
 from p2pgan.daemon import control
 from p2pgan.daemon.health import Waits
 from p2pgan.daemon.network.keys import create
+from p2pgan.daemon.start.node_options import NodeOptions, Role
 from p2pgan.errors import P2PGanError
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped
@@ -317,7 +317,8 @@ def test_every_option_of_a_start_reaches_the_nodes_plan(monkeypatch):
     planned, left, tracking = [], [], MagicMock()
     plan = SimpleNamespace(directory=Path("there"), node="7")
     monkeypatch.setattr(
-        "p2pgan.api.node_plan.plan_node", lambda *given: planned.append(given) or (plan, None)
+        "p2pgan.daemon.start.node_plan.plan_node",
+        lambda *given: planned.append(given) or (plan, None),
     )
     monkeypatch.setattr("p2pgan.api.tracking.Tracking", tracking)
     monkeypatch.setattr("p2pgan.daemon.process.run_node", lambda *_: 5)

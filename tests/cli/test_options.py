@@ -4,10 +4,10 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from p2pgan.api.sources import Sources
 from p2pgan.cli.options import RUN_OPTIONS, with_sources
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
+from p2pgan.request.sources import Sources
 
 
 def resolved(*assignments, file=None, environment=None, **options):

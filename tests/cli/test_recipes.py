@@ -5,12 +5,12 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from p2pgan.api.grids import recipe_layers, recipe_named
-from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.cli.config import print_recipes
 from p2pgan.comparison.grid import names
+from p2pgan.comparison.grids import recipe_layers, recipe_named
 from p2pgan.errors import ConfigError
+from p2pgan.request.sources import Sources
 
 
 def test_the_list_has_every_recipe_and_its_size(capsys):

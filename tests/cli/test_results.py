@@ -228,10 +228,10 @@ def library(monkeypatch):
     for module, names in {
         **{f"cli.{module}": ["open_run"] for module in ("results", "sample", "score")},
         "cli.score_tables": ["print_document", "print_personal"],
-        "api.audit": ["audit"],
-        "api.evaluation": ["Evaluation", "quality_document"],
-        "api.generators": ["choose", "interpolation", "write_gif"],
-        "api.releasing": ["write_export", "sampler_for_release"],
+        "images.audit.report": ["audit"],
+        "results.run_evaluation": ["Evaluation", "quality_document"],
+        "results.generators": ["choose", "interpolation", "write_gif"],
+        "images.release.releasing": ["write_export", "sampler_for_release"],
         "results.personal": ["personalise"],
     }.items():
         for name in names:

@@ -194,6 +194,8 @@ def test_torchrun_shares_the_nodes_and_one_process_speaks(tmp_path):
 def test_torchrun_takes_no_minutes_and_no_virtual_time(app, monkeypatch, words, told):
     place = Place(rank=0, count=2, local_rank=0, local_count=2)
     monkeypatch.setattr("p2pgan.cli.simulate.place_from", lambda _: place)
-    monkeypatch.setattr("p2pgan.api.planning.choose_settings", lambda *_: pytest.fail("it began"))
+    monkeypatch.setattr(
+        "p2pgan.request.planning.choose_settings", lambda *_: pytest.fail("it began")
+    )
     with pytest.raises(ConfigError, match=told):
         CliRunner().invoke(app, words, catch_exceptions=False)

@@ -12,9 +12,9 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.api import simulation as training
 from p2pgan.cli.app import app
-from p2pgan.data.briefing import HEADING
 from p2pgan.errors import CheckpointError, ConfigError, DataError
-from p2pgan.gan.joint.family import JointFamily
+from p2pgan.images.joint.family import JointFamily
+from p2pgan.images.reading.briefing import HEADING
 from p2pgan.results import conclusion
 from p2pgan.sim.lockstep import time_limit
 from p2pgan.text.wording import bytes_text
@@ -93,7 +93,7 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
         type("Clock", (), {"monotonic": lambda: now[0], "thread_time": time.thread_time}),
     )
     monkeypatch.setattr(training, "time", clock)
-    monkeypatch.setattr("p2pgan.api.briefing.time", clock)
+    monkeypatch.setattr("p2pgan.request.briefing.time", clock)
     monkeypatch.setattr(time_limit, "time", clock)
     monkeypatch.setattr(training.Simulation, "busy_s", property(lambda self: 10.0 * self.round))
 

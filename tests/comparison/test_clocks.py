@@ -12,15 +12,13 @@ from msgspec import inspect
 from typer.testing import CliRunner
 
 import p2pgan
-from p2pgan.api.comparing import Planner
-from p2pgan.api.grids import GivenAxes, grid_from
-from p2pgan.api.planning import Request, choose_settings
-from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.cli.compare import _overlays
+from p2pgan.comparison.comparing import Planner
 from p2pgan.comparison.curves import read_curve
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import names, plan, recipe
+from p2pgan.comparison.grids import GivenAxes, grid_from
 from p2pgan.comparison.panels import file_name
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import nested, read_tables, value_of
@@ -28,6 +26,8 @@ from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.compatibility import idle
+from p2pgan.request.planning import Request, choose_settings
+from p2pgan.request.sources import Sources
 from p2pgan.text.notes import unheard
 
 pytestmark = pytest.mark.usefixtures("unrendered")

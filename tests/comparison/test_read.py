@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pgan.api.releasing import sampler_for_figure
 from p2pgan.comparison.directory import Cell, Manifest
 from p2pgan.comparison.read import GridResults, fits, labeled, read
 from p2pgan.comparison.results import write_results
 from p2pgan.comparison.tables import to_markdown
 from p2pgan.errors import RecordError
+from p2pgan.images.release.releasing import sampler_for_figure
 from tests.comparison.summaries import summary as whole_summary
 
 

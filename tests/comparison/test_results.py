@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.api.releasing import sampler_for_figure
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid
 from p2pgan.comparison.play import compare
 from p2pgan.comparison.results import write_results
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
+from p2pgan.images.release.releasing import sampler_for_figure
 from p2pgan.record.rundir import skimmed_gulps
 from p2pgan.views import summary as reading_of_logs
 from tests.comparison.summaries import summary

@@ -1,8 +1,8 @@
 import pytest
 
-from p2pgan.api.sources import Sources
 from p2pgan.config.toml import config_from, fitted, typed_value, value_of
 from p2pgan.errors import ConfigError
+from p2pgan.request.sources import Sources
 
 
 @pytest.fixture(params=["file", "option", "variable"])

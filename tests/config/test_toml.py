@@ -9,7 +9,7 @@ import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings, config_from, read_settings, to_toml
 from p2pgan.errors import ConfigError
-from p2pgan.plan.md_gan import Parties
+from p2pgan.node.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.stored.settings import FORMAT
 

@@ -8,8 +8,8 @@ from contextlib import suppress
 import numpy as np
 import pytest
 
-from p2pgan.data.held_out import ImageSpec
-from p2pgan.data.own import read_own
+from p2pgan.images.reading.held_out import ImageSpec
+from p2pgan.images.reading.own import read_own
 from p2pgan.pixels import to_float
 from p2pgan.results.saved import Run
 from p2pgan.text.notes import unheard

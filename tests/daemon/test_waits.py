@@ -5,14 +5,14 @@ import random
 import networkx as nx
 import pytest
 
-from p2pgan.api.planning import Request, choose_settings
-from p2pgan.api.sources import Sources
 from p2pgan.daemon.health import WaitMeter, Waits
 from p2pgan.daemon.log import Log
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.phases import Phase
+from p2pgan.request.planning import Request, choose_settings
+from p2pgan.request.sources import Sources
 from p2pgan.sim.virtual.run import simulate
 
 PAIRS = "virtual.train=none exchange.draw=pairs final=average"

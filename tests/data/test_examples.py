@@ -4,9 +4,9 @@ import numpy as np
 import pytest
 
 from p2pgan.data.examples import examples_of, read_examples
-from p2pgan.data.held_out import ImageSpec
-from p2pgan.data.own import read_own
 from p2pgan.errors import DataError
+from p2pgan.images.reading.held_out import ImageSpec
+from p2pgan.images.reading.own import read_own
 
 X = np.random.default_rng(0).normal(300, 900, (40, 5, 2)).astype(np.float32)
 

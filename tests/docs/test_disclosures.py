@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from p2pgan.compression.formats import numbers
-from p2pgan.gan.sites.groups import SIZE_UNIT
+from p2pgan.gan.size_table import SIZE_UNIT
 from p2pgan.sim.virtual.network import Endpoint
 from p2pgan.types import COORDINATOR
 from tests.docs.terminal import done

@@ -78,8 +78,8 @@ CHECKS = {
 @pytest.mark.usefixtures("no_forecasts", "rough_audits", "rough_releases", "rough_searches")
 def test_a_guide_works_as_written(guide, monkeypatch):
     """The guide for groups needs several folders, and has its own test."""
-    monkeypatch.setattr("p2pgan.data.example_sites._OF_A_CLASS", 25)
-    monkeypatch.setattr("p2pgan.data.example_sites._WITH_MASKS", 60)
+    monkeypatch.setattr("p2pgan.images.example_sites._OF_A_CLASS", 25)
+    monkeypatch.setattr("p2pgan.images.example_sites._WITH_MASKS", 60)
     if guide == "README":
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)

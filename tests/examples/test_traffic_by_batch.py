@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from p2pgan.config.toml import config_from
-from p2pgan.plan.traffic_formulas import communication
+from p2pgan.request.traffic_formulas import communication
 
 EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples/thesis/traffic_by_batch.py"))
 G, D = 716_560, 670_219

@@ -8,7 +8,6 @@ import pytest
 import torch
 from msgspec.structs import replace
 
-from p2pgan.api.sources import Sources
 from p2pgan.compression.formats import words
 from p2pgan.node.vectors import Differences, of_networks, part
 from p2pgan.plan.prepare import prepare
@@ -18,6 +17,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import VectorAck
 from p2pgan.record.reader import read
 from p2pgan.record.schema import VectorDropped, VectorMixed
+from p2pgan.request.sources import Sources
 from p2pgan.sim.virtual.run import simulate
 from p2pgan.types import NETS
 from tests.node.seats import seat_of

@@ -15,6 +15,7 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.mixing.averaging import Averaging, SumWeights
 from p2pgan.mixing.coordinator import first_places, moved
 from p2pgan.node.machine_inputs import KnownMembers, neighbors_of
+from p2pgan.node.md_gan import Parties
 from p2pgan.node.roles import (
     assemble,
     check_algorithm,
@@ -27,7 +28,6 @@ from p2pgan.node.work.gossip import CohortWork
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.overlay import files as overlay_files
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.coordinator.coordinator import CoordinatorMachine
 from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator, FlGanWorker

@@ -16,6 +16,7 @@ from p2pgan.config.training import JudgesConfig, TrainConfig
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.models import model
 from p2pgan.mixing.guard import Segment, norms
+from p2pgan.node.md_gan import Parties, Payloads
 from p2pgan.node.vectors import (
     MALFORMED,
     NORM,
@@ -27,7 +28,6 @@ from p2pgan.node.vectors import (
     of_networks,
     of_updates,
 )
-from p2pgan.plan.md_gan import Parties, Payloads
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.vectors.gate import FAULTS

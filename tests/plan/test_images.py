@@ -7,7 +7,6 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.api.sources import Sources
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
@@ -17,6 +16,7 @@ from p2pgan.overlay.files import write
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.images import place_of
 from p2pgan.plan.prepare import prepare, prepare_all
+from p2pgan.request.sources import Sources
 from p2pgan.types import NETS
 from tests.sites import CLASSES, write_sites
 

@@ -10,15 +10,15 @@ import pytest
 import torch
 
 import p2pgan
-from p2pgan.api.node_options import NodeOptions, Role
-from p2pgan.api.node_plan import plan_node
-from p2pgan.api.planning import Request, choose_settings
-from p2pgan.api.sources import Sources
+from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import about_of
-from p2pgan.gan.joint.replay import Attendance
+from p2pgan.images.joint.replay import Attendance
 from p2pgan.plan.inheritance import StartFile
 from p2pgan.plan.prepare import prepare
+from p2pgan.request.planning import Request, choose_settings
+from p2pgan.request.sources import Sources
 from p2pgan.results.saved import Run
 from tests.sites import write_sites
 

@@ -6,8 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 import p2pgan
-from p2pgan.api.planning import Request, plan_run
-from p2pgan.api.sources import Sources
+from p2pgan.request.planning import Request, plan_run
+from p2pgan.request.sources import Sources
 
 ONE_CLASS = {"partition": "by-class", "nodes": 10}
 

@@ -10,8 +10,8 @@ from PIL import Image
 
 import p2pgan
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.mixture import release
 from p2pgan.gan.privacy import PrivacyTerms
+from p2pgan.images.mixture import release
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.plan import guarantee
 from p2pgan.plan.defaults import with_settings
@@ -159,7 +159,7 @@ def outputs(folder, dataset, **settings):
 @pytest.fixture
 def repeatable_noise(monkeypatch):
     """Makes the secret noise repeat, so that two runs can be compared."""
-    for module in ("gan.mixture.family", "plan.batches"):
+    for module in ("images.mixture.family", "plan.batches"):
         monkeypatch.setattr(f"p2pgan.{module}.SecretStream", lambda: np.random.default_rng(0))
 
 

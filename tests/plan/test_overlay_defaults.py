@@ -6,8 +6,6 @@ import random
 import networkx as nx
 import pytest
 
-from p2pgan.api.planning import Request, choose_settings
-from p2pgan.api.sources import Sources
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.config.virtual import VirtualConfig
@@ -15,6 +13,8 @@ from p2pgan.errors import OverlayError
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.properties import link_values
+from p2pgan.request.planning import Request, choose_settings
+from p2pgan.request.sources import Sources
 from p2pgan.sim.virtual.run import physics_of, prepared, simulate
 
 

@@ -14,14 +14,14 @@ from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.hardware import products_in
-from p2pgan.gan.joint.critic import Critic
 from p2pgan.gan.players import Adam
+from p2pgan.images.joint.critic import Critic
 from p2pgan.plan import device_check, placement
 from p2pgan.plan.placement import placement_of, spread_lines
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, records_of
-from tests.gan.sites.plans import plan_of
 from tests.gpu import stand_in
+from tests.images.plans import plan_of
 from tests.sites import write_shaded
 
 SMALL = {"nodes": 2, "iterations": 2, "score": {"samples": 8, "times": 1}}

@@ -7,7 +7,6 @@ import networkx as nx
 import pytest
 import torch
 
-from p2pgan.api.sources import Sources
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.own import Arrival, Exchange
 from p2pgan.overlay.graph import Overlay
@@ -15,6 +14,7 @@ from p2pgan.plan.merging import ScheduledGossip
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.schema import VectorSent
+from p2pgan.request.sources import Sources
 from p2pgan.sim.lockstep import run as lockstep
 from p2pgan.sim.virtual import run as virtual
 

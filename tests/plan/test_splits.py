@@ -9,19 +9,19 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.api.evaluation import CHANGED, UNKNOWN, split_doubt
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import RecordError
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.splits import NAME, forget_split, record_split, stored_splits
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.results.run_evaluation import CHANGED, UNKNOWN, split_doubt
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import training_images
 from p2pgan.text.notes import unheard
-from tests.data.formats import picture
 from tests.docs import terminal
 from tests.docs.terminal import done
+from tests.images.reading.formats import picture
 
 QUICK = "--model mlp-digits -i 2 --set score.scorer=random --set score.samples=8"
 
@@ -29,7 +29,7 @@ QUICK = "--model mlp-digits -i 2 --set score.scorer=random --set score.samples=8
 @pytest.fixture(autouse=True)
 def sites(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("p2pgan.data.images.cache.usual_store", lambda: tmp_path / "store")
+    monkeypatch.setattr("p2pgan.images.reading.cache.usual_store", lambda: tmp_path / "store")
     for seed, site in enumerate(("north", "south")):
         add(site, range(30), seed)
 
@@ -58,7 +58,7 @@ def test_the_stored_split_outlasts_another_way_of_choosing_and_new_images(comman
     tests, doubt = loaded()
     assert (len(tests) >= 2, doubt) == (True, "")
     shutil.rmtree("store")
-    monkeypatch.setattr("p2pgan.data.held_out._draw", lambda name: name[-1] % 7 / 7)
+    monkeypatch.setattr("p2pgan.images.reading.held_out._draw", lambda name: name[-1] % 7 / 7)
     assert loaded() == (tests, "")
     run = Run.open(Path("run"))
     assert {
@@ -80,7 +80,7 @@ def test_without_a_record_the_split_is_unknown_unless_the_saved_state_proves_it(
     Path("run", NAME).unlink()
     assert loaded()[1] == ""
     shutil.rmtree("store")
-    monkeypatch.setattr("p2pgan.data.held_out._draw", lambda name: name[-1] % 7 / 7)
+    monkeypatch.setattr("p2pgan.images.reading.held_out._draw", lambda name: name[-1] % 7 / 7)
     assert loaded()[1] == UNKNOWN
     assert UNKNOWN in terminal.p2pgan("score run").output
 

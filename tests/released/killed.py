@@ -6,7 +6,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from unittest import mock
 
-from p2pgan.api.arrival import EditionAtSite
+from p2pgan.daemon.start.arrival import EditionAtSite
 from p2pgan.overlay import files
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.gan.joint.site_table import SiteTable
+from p2pgan.images.joint.site_table import SiteTable
 from p2pgan.results.saved import Run
 from tests.docs.terminal import done
 from tests.released.archives import unpack

@@ -14,8 +14,6 @@ import pytest
 import torch
 
 import p2pgan
-from p2pgan.api.evaluation import UNKNOWN, split_doubt
-from p2pgan.api.sources import Sources
 from p2pgan.compression.formats import numbers
 from p2pgan.gan.privacy import epsilon
 from p2pgan.node.saving import Ledger
@@ -25,7 +23,9 @@ from p2pgan.plan.prepare import prepare
 from p2pgan.plan.promise import recorded_in
 from p2pgan.plan.start import stored_config
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.request.sources import Sources
 from p2pgan.results.export import privacy_of
+from p2pgan.results.run_evaluation import UNKNOWN, split_doubt
 from p2pgan.results.saved import Run
 
 

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.api.evaluation import UNKNOWN, split_doubt
 from p2pgan.errors import DataError
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.results.run_evaluation import UNKNOWN, split_doubt
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import training_images
 from p2pgan.stored.splits import other_cause

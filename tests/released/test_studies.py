@@ -12,9 +12,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.api.arrival import AgreedStart, EditionAtSite
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.network.keys import own_pair
+from p2pgan.daemon.start.arrival import AgreedStart, EditionAtSite
 from p2pgan.overlay import files
 from p2pgan.overlay.group_file import code_of, dials_out, settings_in, slots_of
 from p2pgan.stored.studies import study_in

@@ -11,12 +11,12 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.traffic_formulas import RunExtent, predict
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.record.reader import read
 from p2pgan.record.schema import VectorMixed, VectorSent
 from p2pgan.record.traffic import measure
+from p2pgan.request.traffic_formulas import RunExtent, predict
 from p2pgan.sim.parallel.workers import WorkerPool
 from p2pgan.types import NETS
 from tests.node.seats import seat_of

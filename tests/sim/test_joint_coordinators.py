@@ -5,22 +5,22 @@ import pytest
 import torch
 
 import p2pgan
-from p2pgan.api.planning import resumed
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.joint import critic, md_gan_step
-from p2pgan.gan.joint.site_table import SiteTable
-from p2pgan.gan.sites.groups import SIZE_UNIT
+from p2pgan.gan.size_table import SIZE_UNIT
+from p2pgan.images.joint import critic, md_gan_step
+from p2pgan.images.joint.site_table import SiteTable
 from p2pgan.mixing.coordinator import first_places, moved
+from p2pgan.node.md_gan import Parties
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.md_gan import JointCriticWork, JointGeneratorWork
-from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Feedback
+from p2pgan.request.planning import resumed
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.types import COORDINATOR, NETS
-from tests.gan.sites.plans import SMALL, defaults_of
+from tests.images.plans import SMALL, defaults_of
 from tests.node.seats import SEALED, seat_of
 from tests.sites import write_shaded
 

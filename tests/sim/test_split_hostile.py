@@ -11,8 +11,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.mixing.coordinator import first_places, moved
+from p2pgan.node.md_gan import Parties
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
-from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Feedback

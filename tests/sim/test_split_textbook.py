@@ -14,7 +14,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig as Train
 from p2pgan.gan.models import model
 from p2pgan.mixing.coordinator import first_places, moved
-from p2pgan.plan.md_gan import Parties
+from p2pgan.node.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.record import schema
 from p2pgan.seeds import stream

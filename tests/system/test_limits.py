@@ -5,8 +5,8 @@ import os
 import numpy as np
 import pytest
 
-from p2pgan.data.images import rules
 from p2pgan.errors import DataError
+from p2pgan.images.reading import rules
 from p2pgan.system import limits
 
 

@@ -14,12 +14,12 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
-from p2pgan.api.sources import Sources
 from p2pgan.config.daemon import http_place
 from p2pgan.daemon.network.keys import Keyring, create
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Problem, RunOutcome, encode
+from p2pgan.request.sources import Sources
 from tests.docs.pages import BESIDE_THE_PACKAGE
 from tests.docs.parsing import parse
 

@@ -24,7 +24,6 @@ import msgspec
 import numpy as np
 import torch
 
-from p2pgan.api.paths import data_dir
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
@@ -34,6 +33,7 @@ from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import resolve
+from p2pgan.paths import data_dir
 from p2pgan.pixels import to_float
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare

@@ -21,13 +21,13 @@ from p2pgan.errors import OverlayError, P2PGanError, RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint, encode, load
 from p2pgan.gan.layers import Linear
 from p2pgan.gan.model import Model, Network
+from p2pgan.node.md_gan import Payloads
 from p2pgan.node.saving import Resumption, set_positions
 from p2pgan.node.vectors import read as read_network
 from p2pgan.node.vectors import written
 from p2pgan.node.wire import Tallies, is_finite, received
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay, assemble
-from p2pgan.plan.md_gan import Payloads
 from p2pgan.protocol import frames as wire
 from p2pgan.protocol.checkpoints import PeerState, decoded
 from p2pgan.protocol.links.charter import read as read_charter

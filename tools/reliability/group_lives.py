@@ -28,12 +28,11 @@ import networkx as nx
 import numpy as np
 import torch
 
-from p2pgan.api.arrival import Arrival, EditionAtSite
-from p2pgan.api.sources import Sources
 from p2pgan.cli.group_file import Changes, first_edition, next_edition
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.meeting import check_latest
 from p2pgan.daemon.network.keys import AUTHORIZED, Keyring, check_member, create, retire
+from p2pgan.daemon.start.arrival import Arrival, EditionAtSite
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, encode
 from p2pgan.overlay import files
@@ -50,6 +49,7 @@ from p2pgan.protocol.links.meeting import NO_IMAGES, Meeting, Proposal
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, StartPart
 from p2pgan.record.rundir import RunDirectory, earlier_runs
 from p2pgan.record.schema import RunOutcome
+from p2pgan.request.sources import Sources
 from p2pgan.results.finished import to_sample
 
 MODEL = CheckpointHeader(model="stand-in", layout="", run="", node="", iterations=0, sha256="")

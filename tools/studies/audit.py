@@ -11,12 +11,12 @@ from types import SimpleNamespace
 
 import numpy as np
 
-from p2pgan.api.audit import _SAMPLES, _findings
-from p2pgan.api.paths import data_dir
 from p2pgan.data.datasets import Dataset, load
 from p2pgan.gan.scoring.scorer import load_scorer
+from p2pgan.images.audit.measures import Auditor
+from p2pgan.images.audit.report import _SAMPLES, _findings
+from p2pgan.paths import data_dir
 from p2pgan.pixels import to_float
-from p2pgan.results.audit import Auditor
 
 CHANGES = ("exact", "noisy", "shifted", "flipped")
 SLICES, HELD_OUT = 20, 200

@@ -18,13 +18,13 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from p2pgan.api.paths import data_dir
 from p2pgan.data.datasets import Dataset, load
 from p2pgan.data.sheets import png_sheet
 from p2pgan.gan.scoring.alignment import ALTERATIONS, altered, blurred
 from p2pgan.gan.scoring.leaks import thumbnails
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.gan.scoring.search import Search, are_duplicates, in_parts
+from p2pgan.paths import data_dir
 from p2pgan.pixels import to_float
 from tools.studies.audit import audited
 

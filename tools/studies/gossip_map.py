@@ -23,9 +23,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import p2pgan
-from p2pgan.api.paths import data_dir
 from p2pgan.config.toml import config_from, flat, merge
 from p2pgan.gan.scoring import resnet
+from p2pgan.paths import data_dir
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.resolver import resolve
 from p2pgan.plan.situation import Situation

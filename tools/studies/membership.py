@@ -30,11 +30,11 @@ import typer
 from sklearn.metrics import roc_auc_score, roc_curve
 from torch import Tensor
 
-from p2pgan.api.paths import data_dir
 from p2pgan.config.toml import config_from, merge, nested
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.losses import loss
 from p2pgan.gan.md_gan import Batches
+from p2pgan.paths import data_dir
 from p2pgan.pixels import to_float
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare

@@ -17,8 +17,8 @@ import torch
 from torch import Tensor
 
 import p2pgan
-from p2pgan.gan.joint.family import JointFamily
 from p2pgan.gan.scoring.leaks import thumbnails
+from p2pgan.images.joint.family import JointFamily
 from p2pgan.pixels import to_uint8
 from p2pgan.results.saved import Run
 

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from starlette.concurrency import run_in_threadpool
 
-from p2pgan.api.paths import data_dir
 from p2pgan.dashboard.state.timeline import SavedSamples
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.data.sheets import PIXELS_MAX, png_sheet, rearranged
 from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.paths import data_dir
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.types import COORDINATOR
 from p2pgan.views.pictures import file_inside

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from p2pgan.data.archive import Archive
 from p2pgan.data.benchmarks.catalog import (
     CIFAR_BATCH_BYTES,
     CIFAR_FOLDER,
@@ -27,7 +28,6 @@ from p2pgan.data.benchmarks.read import (
     read_plain,
 )
 from p2pgan.data.datasets import DATASETS, load
-from p2pgan.data.images.archive import Archive
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import write_atomic
 

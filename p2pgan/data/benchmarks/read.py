@@ -21,6 +21,7 @@ from typing import IO, Any, Final
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.data.archive import Archive, files_in
 from p2pgan.data.benchmarks.catalog import (
     ARCHIVES,
     CIFAR_BATCH_BYTES,
@@ -37,7 +38,6 @@ from p2pgan.data.benchmarks.catalog import (
     MNIST_TRAIN_CSV,
     OTHER_FOLDERS,
 )
-from p2pgan.data.images.archive import Archive, files_in
 from p2pgan.errors import DataError
 from p2pgan.pixels import ImagesU8, Labels
 from p2pgan.text.decoding import decode

@@ -18,7 +18,7 @@ from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import RowViews
 from p2pgan.gan.players import follow_round
-from p2pgan.gan.sites.groups import counts_guarded
+from p2pgan.gan.size_table import counts_guarded
 from p2pgan.mixing.averaging import rounded_up
 from p2pgan.mixing.coordinator import Server, combined, fair, shares, stretch
 from p2pgan.mixing.guard import step_of
@@ -27,13 +27,13 @@ from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
 from p2pgan.mixing.secure_sum import Identity, Masker, SumTerms, Unmasker, least_of
 from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import NodePlace, WorkState
+from p2pgan.node.updates import Update, UpdateWriter, applied, parameter_servers, push, read_update
 from p2pgan.node.vectors import VectorEncoder, of_updates, part
 from p2pgan.node.wire import NodeKeys
 from p2pgan.node.work.gossip import CohortWork, own_cohort, without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import trained_values
-from p2pgan.plan.updates import Update, UpdateWriter, applied, parameter_servers, push, read_update
 from p2pgan.protocol.frames import Arrival
 from p2pgan.types import COORDINATOR, NETS, Net
 

@@ -18,10 +18,10 @@ from p2pgan.devices import to_device
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Trainees
-from p2pgan.gan.mixture.family import MixtureTask
 from p2pgan.gan.model import Network
-from p2pgan.gan.sites.groups import counts_guarded
+from p2pgan.gan.size_table import counts_guarded
 from p2pgan.gan.tasks import Losses
+from p2pgan.images.mixture.family import MixtureTask
 from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.guard import Networks, admitted

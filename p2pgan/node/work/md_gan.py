@@ -1,7 +1,7 @@
 """Implements MD-GAN's coordinator, with the generator, and workers, with discriminators.
 
 Source: thesis, section 5.2. Steps, draws and rules are shared with the simulator: `gan.md_gan`,
-`plan.md_gan`, `mixing.coordinator`.
+`node.md_gan`, `mixing.coordinator`.
 """
 
 import math
@@ -25,8 +25,10 @@ from p2pgan.gan.md_gan import Batches, criticise
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.tasks import mean_losses
 from p2pgan.gan.training_step import Batch, Critics
+from p2pgan.images.joint.md_joint import JointCoordinator, JointPayloads, joint_workers, judge_of
 from p2pgan.mixing.guard import Segment
 from p2pgan.node.jobs import Criticised, NodeScores, NodeWork
+from p2pgan.node.md_gan import Parties, Payloads
 from p2pgan.node.saving import (
     NodePlace,
     WorkState,
@@ -38,8 +40,6 @@ from p2pgan.node.saving import (
 from p2pgan.node.vectors import inspection, of_discriminators
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
-from p2pgan.plan.md_gan import Parties, Payloads
-from p2pgan.plan.md_joint import JointCoordinator, JointPayloads, joint_workers, judge_of
 from p2pgan.plan.promise import shared_sums
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival

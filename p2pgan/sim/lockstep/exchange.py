@@ -22,7 +22,7 @@ from p2pgan.compression.sparse import Copies
 from p2pgan.config.robust import AIMED
 from p2pgan.devices import to_device
 from p2pgan.gan import judges as judges_module
-from p2pgan.gan.sites.groups import counts_guarded
+from p2pgan.gan.size_table import counts_guarded
 from p2pgan.mixing import attacks
 from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Incoming, Rows, arrival_weight
 from p2pgan.mixing.own_calls import Came, OwnState

@@ -8,7 +8,7 @@ changes only rounding.
 With `fl.secure`, networks are rounded as workers round them, but no masks are made, since they
 cancel. Messages about masks, a few KB per round and worker, are not counted.
 
-Two further coordinators take weight changes from their workers (`p2pgan.plan.updates`).
+Two further coordinators take weight changes from their workers (`p2pgan.node.updates`).
 """
 
 from collections.abc import Mapping
@@ -18,12 +18,11 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.sites.groups import counts_guarded
+from p2pgan.gan.size_table import counts_guarded
 from p2pgan.mixing.coordinator import Server, combined, fair, mean_rows, select, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import rounded
-from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.updates import (
+from p2pgan.node.updates import (
     Update,
     UpdateWriter,
     Vectors,
@@ -32,6 +31,7 @@ from p2pgan.plan.updates import (
     push,
     read_update,
 )
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.parallel.ranks import RankNodes
 from p2pgan.types import COORDINATOR, NETS, Net

@@ -24,7 +24,7 @@ from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.players import follow_round
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites.groups import Merger
+from p2pgan.gan.size_table import Merger
 from p2pgan.gan.tasks import Losses
 from p2pgan.mixing import last_step
 from p2pgan.mixing.averaging import (

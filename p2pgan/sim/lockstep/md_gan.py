@@ -31,11 +31,11 @@ from p2pgan.gan.players import Player, UpdateCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.tasks import Losses, mean_losses
 from p2pgan.gan.training_step import Batch, Critics, DiscriminatorStep, Logits
+from p2pgan.images.joint.md_joint import JointCoordinator, JointPayloads, joint_workers, judge_of
 from p2pgan.mixing.averaging import distances_from_mean
 from p2pgan.mixing.coordinator import first_places, moved, replacement
+from p2pgan.node.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.plan.batches import RealBatches
-from p2pgan.plan.md_gan import Parties, Payloads, discriminator_bytes
-from p2pgan.plan.md_joint import JointCoordinator, JointPayloads, joint_workers, judge_of
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent
 from p2pgan.seeds import EVERYONE, stream

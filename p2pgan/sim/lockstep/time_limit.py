@@ -8,8 +8,8 @@ import math
 import time
 from typing import Final
 
-from p2pgan.plan.scoring_time import CLOSING_SCORINGS, sample_s
 from p2pgan.protocol.stopping import TimeLimit
+from p2pgan.results.scoring_time import CLOSING_SCORINGS, sample_s
 from p2pgan.sim.lockstep.simulation import Simulation
 
 _SLACK: Final = 0.1

@@ -93,7 +93,7 @@ def traffic_text(
     Args:
         rows: one row for each kind of message.
         communication: the predicted bytes of a single exchange between coordinator and workers, as
-            a dictionary of the fields of `p2pgan.plan.traffic_formulas.Communication`.
+            a dictionary of the fields of `p2pgan.request.traffic_formulas.Communication`.
         cut_off: the nodes whose counts are incomplete, because they were killed and restarted.
     """
     if not rows:

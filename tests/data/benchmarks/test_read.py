@@ -7,10 +7,10 @@ import pytest
 
 from p2pgan.data.benchmarks.download import verify
 from p2pgan.data.datasets import load
-from p2pgan.data.held_out import ImageSpec
-from p2pgan.data.own import read_own
 from p2pgan.errors import DataError
-from tests.data.formats import folder_data
+from p2pgan.images.reading.held_out import ImageSpec
+from p2pgan.images.reading.own import read_own
+from tests.images.reading.formats import folder_data
 
 
 def as_torchvision(data_dir):
@@ -96,3 +96,7 @@ def test_fashion_mnist_is_not_taken_for_mnist(write_mnist, tmp_path):
 def test_files_in_an_unknown_place_are_named(write_mnist, tmp_path):
     shutil.move(write_mnist() / "mnist", tmp_path / "archive (1)")
     assert "archive (1)" in verify("mnist", tmp_path).note
+
+
+def test_a_folder_in_the_format_of_mnist_gives_its_classes(write_mnist):
+    assert folder_data(write_mnist()).class_names == tuple("0123456789")

@@ -7,7 +7,6 @@ import pytest
 import torch
 from scipy import stats
 
-from p2pgan.api.audit import _findings
 from p2pgan.data.datasets import Dataset
 from p2pgan.gan.scoring.leaks import (
     Attack,
@@ -17,8 +16,9 @@ from p2pgan.gan.scoring.leaks import (
     feature_ratios,
 )
 from p2pgan.gan.scoring.scorer import load_scorer
+from p2pgan.images.audit.measures import Auditor
+from p2pgan.images.audit.report import _findings
 from p2pgan.pixels import to_float
-from p2pgan.results.audit import Auditor
 from tools.studies.audit import CHANGES, outcome, patterns
 
 

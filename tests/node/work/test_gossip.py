@@ -557,7 +557,7 @@ def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, ov
         with pytest.raises(p2pgan.ConfigError, match="at --join"):
             p2pgan.Node("other", join=member.address, **other).start()
         # Members refuse it too, should it call all the same.
-        monkeypatch.setattr("p2pgan.api.node_plan._check_same_code", lambda *_: None)
+        monkeypatch.setattr("p2pgan.daemon.start.node_plan._check_same_code", lambda *_: None)
         with p2pgan.Node("other", join=member.address, **other):
             lines = iter(lambda: said.get(timeout=60), None)
             assert "node 0" in next(line for line in lines if "refuses us" in line)

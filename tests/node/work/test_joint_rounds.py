@@ -2,14 +2,14 @@
 
 import pytest
 
-from p2pgan.gan.joint.step import JointTask
+from p2pgan.images.joint.step import JointTask
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.fl_gan import UpdateWork
 from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
 from p2pgan.protocol.frames import Arrival
 from p2pgan.sim.parallel.workers import WorkerPool
 from p2pgan.types import NETS
-from tests.gan.sites.plans import plan_of
+from tests.images.plans import plan_of
 from tests.node.seats import SEALED, seat_of
 from tests.sites import write_shaded
 

@@ -15,9 +15,9 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.md_gan import Fakes, combined, criticise
 from p2pgan.mixing.coordinator import batches_of
+from p2pgan.node.md_gan import Parties
 from p2pgan.node.saving import Resumption, SealedState
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
-from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Feedback

@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.api.sources import Sources
 from p2pgan.gan.checkpoint import load
 from p2pgan.mixing.coordinator import fair
 from p2pgan.node.saving import Resumption
@@ -14,6 +13,7 @@ from p2pgan.node.work.fl_gan import AsyncModelWork, ModelWork, UpdateWork
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
+from p2pgan.request.sources import Sources
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.fl_gan import AsyncFederation, ChangeFederation
 from p2pgan.sim.lockstep.run import simulate

@@ -11,10 +11,10 @@ from p2pgan.config.training import JudgesConfig
 from p2pgan.errors import ConfigError
 from p2pgan.node.roles import check_algorithm
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.traffic_formulas import RunExtent, predict
 from p2pgan.record import schema
 from p2pgan.record.reader import read
 from p2pgan.record.traffic import measure
+from p2pgan.request.traffic_formulas import RunExtent, predict
 from p2pgan.sim.lockstep.exchange import FeedbackRequests
 
 NODES, ITERATIONS, EVERY = 4, 6, 3

@@ -22,7 +22,7 @@ from p2pgan.gan.md_gan import kept_values
 from p2pgan.gan.model import Network
 from p2pgan.gan.models import MODELS, model
 from p2pgan.mixing.coordinator import first_places, moved
-from p2pgan.plan.md_gan import Parties
+from p2pgan.node.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.record import schema
 from p2pgan.record.reader import read

@@ -12,7 +12,7 @@ from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.md_gan import Fakes
 from p2pgan.gan.models import model
 from p2pgan.gan.training_step import Batch
-from p2pgan.plan.md_gan import Parties
+from p2pgan.node.md_gan import Parties
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.md_gan import Panel, WorkerData, panels_of
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pgan.plan.scoring_time import CLOSING_SCORINGS
+from p2pgan.results.scoring_time import CLOSING_SCORINGS
 from p2pgan.sim.lockstep import time_limit
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from p2pgan.api.sources import Sources
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.tasks import Losses
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.request.sources import Sources
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 from p2pgan.types import NETS

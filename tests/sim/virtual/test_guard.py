@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 import p2pgan
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.joint.site_table import SiteTable
+from p2pgan.images.joint.site_table import SiteTable
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.plan.plan import model_of
 from p2pgan.plan.start import stored_config

@@ -1,0 +1,341 @@
+"""One site's images as the step of a `joint-` model sees them: described, balanced and clustered.
+
+Shape letters: B batch, D description, G clusters, K classes, M images, L mask labels.
+"""
+
+import itertools
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final, NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.devices import to_device
+from p2pgan.images.joint.conditioning import Describer, Stages, standardized
+from p2pgan.images.joint.disagreement import Classes, Summary
+from p2pgan.images.joint.discriminator import pointwise
+from p2pgan.images.joint.features import augmented, fitted_whitening, views_of
+from p2pgan.images.joint.layouts import Kind, kind_of, matching
+from p2pgan.images.joint.losses import Look
+from p2pgan.images.joint.networks import JointGenerator
+from p2pgan.images.joint.prior import Clusters
+from p2pgan.images.joint.rates import looseness_of, softness_of
+from p2pgan.images.joint.recipe import BASIC, Recipe
+from p2pgan.images.joint.site_table import ClassMeans, class_means_of
+from p2pgan.pixels import to_float
+
+_CLUSTERED_MAX, _CLUSTERED_OF_CLASS_MIN = 1024, 64
+"""About how many of a site's images are clustered, and how many of each class at least."""
+
+_COMPARED_MAX: Final = 96
+"""The most images whose edges or masks are compared."""
+
+_AT_ONCE: Final = 32
+_SCALE_FLOOR: Final = 0.05
+"""The least spread, for each value of a layout, that a site's images are taken to have."""
+
+
+def oriented(images: Tensor, orientation: int) -> Tensor:
+    """Returns images in one of the eight symmetries of a square, of which 0 changes nothing."""
+    is_mirrored, quarter_turns = divmod(orientation, 4)
+    return (images.flip(3) if is_mirrored else images).rot90(quarter_turns, (2, 3))
+
+
+class Sight(NamedTuple):
+    """How the frozen network has seen a batch."""
+
+    views: Sequence[Tensor]
+    """The standardized images, zoomed and shifted by the `uniforms`, and upright."""
+    tone: tuple[Tensor, Tensor]
+    uniforms: Sequence[Tensor]
+    orientation: int
+    maps: Sequence[Tensor]
+    """The maps of each stage for each view, in that orientation."""
+
+    def pixels(self) -> list[Tensor]:
+        """Returns each view with its color and contrast, followed by its standardized channels."""
+        color, contrast = self.tone
+        gain = contrast / JointGenerator.CONTRAST
+        return [torch.cat([color + gain * view, 2 * view], 1).detach() for view in self.views]
+
+    def upright_stages(self) -> list[list[Tensor]]:
+        """Returns the maps of each view, turned back so that they lie on its pixels."""
+        is_mirrored, quarter_turns = divmod(self.orientation, 4)
+        maps = [one.detach().rot90(-quarter_turns, (2, 3)) for one in self.maps]
+        maps = [one.flip(3) if is_mirrored else one for one in maps]
+        stages = len(maps) // len(self.views)
+        return [maps[first : first + stages] for first in range(0, len(maps), stages)]
+
+
+class Described(NamedTuple):
+    """Images in [-1, 1], with their descriptions and their classes."""
+
+    images: Tensor
+    descriptions_BD: Tensor
+    labels_B: Tensor
+
+
+@dataclass(kw_only=True)
+class Examples:
+    """The images that one site trains on. What follows from them is computed at its first use."""
+
+    images: np.ndarray
+    labels: np.ndarray
+    shard: np.ndarray
+    """The site's indices into the uint8 `images` and their `labels`."""
+    patients: np.ndarray
+    """The patient of each image in `shard`."""
+    least: int
+    """The fewest patients that a cluster may describe."""
+    generator: JointGenerator
+    describe: Describer
+    stages: Stages
+    device: torch.device
+    pools: bool = False
+    """Whether the classes with fewer than `least` patients are pooled with other sites'."""
+    masks: np.ndarray | None = None
+    """The label number of each pixel of the `images`, for a model with masks."""
+    mask_shapes: str = "auto"
+    """Which mask labels get a layout, in the words of that setting."""
+    recipe: Recipe = BASIC
+
+    @cached_property
+    def shares(self) -> dict[int, float]:
+        """The patients of each pooled class as a fraction of `least`, by label."""
+        labels = self.labels[self.shard]
+        known = np.unique(labels).tolist() if self.pools else []
+        counts = {label: len(np.unique(self.patients[labels == label])) for label in known}
+        return {label: count / self.least for label, count in counts.items() if count < self.least}
+
+    @cached_property
+    def sizes_K1(self) -> Tensor:
+        """The number of images in each class, rounded to a quarter octave, on the CPU."""
+        counts = np.bincount(self.labels[self.shard], minlength=len(self.generator.sizes))
+        return (4 * torch.tensor(counts).log2()).round().div(4).exp2()[:, None]
+
+    @cached_property
+    def _classes(self) -> tuple[list[np.ndarray], np.ndarray]:
+        """The places in `shard` of each class's images, and how often training draws the class.
+
+        That goes by the square root of its size, but is at least about half of an even share, so
+        that a rare class gets enough training. A pooled class gets its share of that.
+        """
+        labels = self.labels[self.shard]
+        members = [np.flatnonzero(labels == label) for label in np.unique(labels)]
+        roots = np.sqrt([len(one) for one in members])
+        chances = np.maximum(roots / roots.sum(), 0.5 / len(roots))
+        chances *= [self.shares.get(label, 1) for label in np.unique(labels).tolist()]
+        return members, chances / chances.sum()
+
+    @cached_property
+    def _clustered(self) -> list[np.ndarray]:
+        """The places in `shard` of each class's images that are clustered."""
+        members, _ = self._classes
+        most = max(_CLUSTERED_OF_CLASS_MIN, self.least, _CLUSTERED_MAX // len(members))
+        return [self._with_all_labels(self._across_patients(one, most), one) for one in members]
+
+    def _with_all_labels(self, chosen: np.ndarray, places: np.ndarray) -> np.ndarray:
+        """Adds to the `chosen` of some `places`, so that each mask label keeps enough patients."""
+        for showing in self._showing:
+            if len(np.unique(self.patients[np.intersect1d(showing, chosen)])) < self.least:
+                needed = self._across_patients(np.intersect1d(showing, places), self.least)
+                chosen = np.concatenate([chosen, np.setdiff1d(needed, chosen)])
+        return chosen
+
+    @cached_property
+    def shows_ML(self) -> np.ndarray:
+        """Whether each image of the shard shows each mask label."""
+        if self.masks is None:
+            return np.zeros((len(self.shard), 0), bool)
+        masks = (self.masks[index].ravel() for index in self.shard)
+        numbers = 1 + self.generator.mask_labels
+        return np.array([np.bincount(mask, minlength=numbers)[1:numbers] > 0 for mask in masks])
+
+    @property
+    def _showing(self) -> list[np.ndarray]:
+        """The places in `shard` of the images that show each mask label."""
+        return [*map(np.flatnonzero, self.shows_ML.T)]
+
+    @cached_property
+    def _descriptions(self) -> dict[int, Tensor]:
+        """The descriptions so far, by index into `images`. At first they are the clustered ones."""
+        indices = self.shard[np.concatenate(self._clustered)]
+        pieces = np.split(indices, range(_AT_ONCE, len(indices), _AT_ONCE))
+        values = torch.cat([self._describe(piece) for piece in pieces])
+        return dict(zip(indices.tolist(), values, strict=True))
+
+    def _describe(self, indices: np.ndarray) -> Tensor:
+        if self.masks is None:
+            return self.describe(self.images[indices])
+        return self.describe(self.images[indices], self.masks[indices], self.layouts)
+
+    @cached_property
+    def layouts(self) -> dict[int, Kind]:
+        """The kind of each mask label, from 0, that the decoder gets a layout of."""
+        assert self.masks is not None
+        kinds, compared = {}, set[int]()
+        for label, showing in enumerate(self._showing if self.mask_shapes != "learned" else ()):
+            indices = self.shard[self._across_patients(showing, _COMPARED_MAX)]
+            if kind := kind_of(self.generator, self.masks[indices] == label + 1):
+                kinds[label] = kind
+                compared.update(indices.tolist())
+        if self.mask_shapes == "drawn":
+            return kinds
+        chosen = sorted(compared)
+        return matching(self.generator, self.images[chosen], self.masks[chosen], kinds)
+
+    def _compared(self, most: int) -> np.ndarray:
+        """Returns the indices of up to `most` images, of as many patients as possible."""
+        indices: np.ndarray = self.shard[self._across_patients(np.arange(len(self.shard)), most)]
+        return indices
+
+    @cached_property
+    def clusters(self) -> Clusters:
+        places, counts = np.concatenate(self._clustered), [*map(len, self._clustered)]
+        indices, chances = self.shard[places], np.repeat(self._classes[1] / counts, counts)
+        values = torch.stack([self._descriptions[index] for index in indices.tolist()])
+        labels, patients = self.labels[indices], self.patients[places]
+        return Clusters.of(values, labels, patients, chances, self.least, self.generator)
+
+    @cached_property
+    def class_means(self) -> ClassMeans:
+        return class_means_of(self.clusters)
+
+    @property
+    def summaries(self) -> Classes:
+        """What each class looks like, from the images that are clustered."""
+        return {
+            int(self.labels[indices[0]]): Summary.of(
+                torch.stack([self._descriptions[index] for index in indices]), len(indices)
+            )
+            for indices in (self.shard[places].tolist() for places in self._clustered)
+        }
+
+    @cached_property
+    def softness(self) -> float:
+        """How much the shapes of the site's images vary within their clusters, from 0 to 1."""
+        clusters = self.clusters
+        variances_GD = (clusters.axes_GDD.square() @ clusters.variances_GD[..., None])[..., 0]
+        chances_G = variances_GD.new_tensor(clusters.chances_G)
+        softness = softness_of(self.generator, chances_G @ variances_GD)
+        if not softness:
+            return softness
+        count = min(_COMPARED_MAX, len(np.unique(self.patients)))
+        images = torch.from_numpy(to_float(self.images[self._compared(count)]))
+        return min(softness, looseness_of(images))
+
+    def _across_patients(self, places: np.ndarray, most: int) -> np.ndarray:
+        """Returns up to `most` of the `places`, of as many patients as possible."""
+        places = np.random.default_rng(0).permutation(places)
+        order = np.argsort(self.patients[places], kind="stable")
+        patients = self.patients[places[order]]
+        ranks = np.arange(len(order)) - np.searchsorted(patients, patients)
+        first = np.lexsort((order, ranks))[:most]
+        chosen: np.ndarray = places[order][first]
+        return chosen
+
+    def evenly_by_patient(self, rng: np.random.Generator, count: int, least: int) -> np.ndarray:
+        """Returns about `count` indices into `images`, with the classes in training's proportions.
+
+        The chosen patients of a class occur equally often, however many images they have. A class
+        has at least `least` of them, or is left out.
+        """
+        chosen: list[int] = []
+        for places, chance in zip(*self._classes, strict=True):
+            patients, wanted = self.patients[places], max(least, round(count * chance))
+            known = rng.permutation(np.unique(patients))[:wanted]
+            for patient in known if len(known) >= least else ():
+                own = rng.permutation(places[patients == patient])
+                chosen += np.resize(own, round(wanted / len(known))).tolist()
+        indices: np.ndarray = self.shard[chosen]
+        return indices
+
+    def drawn(self, rng: np.random.Generator, count: int) -> np.ndarray:
+        """Draws the indices of a batch at random."""
+        members, chances = self._classes
+        classes = rng.choice(len(members), count, p=chances)
+        indices: np.ndarray = self.shard[[rng.choice(members[one]) for one in classes]]
+        return indices
+
+    def batch(self, indices: np.ndarray) -> tuple[Described, Tensor | None]:
+        """Returns some images, and their masks if they have any."""
+        masks = None if self.masks is None else to_device(self.masks[indices], self.device).long()
+        return self._described(indices), masks
+
+    def varied(
+        self, rng: np.random.Generator, real: Described, paired: int
+    ) -> tuple[Tensor, Tensor]:
+        """Returns the descriptions of a batch for the decoder, and those for the discriminator.
+
+        The first `paired` images keep their own. For the others, the decoder gets a new shape and
+        texture from the image's cluster, and the discriminator gets that cluster's mean.
+        """
+        asked_BD, shown_BD = real.descriptions_BD.clone(), real.descriptions_BD.clone()
+        if paired < len(real.images):
+            means, draws = self.clusters.nearby(rng, asked_BD[paired:], real.labels_B[paired:])
+            columns = self.generator.columns
+            pattern = slice(columns["shape"].start, columns["objects"].stop)
+            asked_BD[paired:, pattern], shown_BD[paired:] = draws[:, pattern], means
+        return asked_BD, shown_BD
+
+    def members(self, cluster: int) -> tuple[Described, np.ndarray]:
+        """Returns the images of one of the `clusters`, and their patients."""
+        places = np.concatenate(self._clustered)[self.clusters.members[cluster]]
+        return self._described(self.shard[places]), self.patients[places]
+
+    def _described(self, indices: np.ndarray) -> Described:
+        known = self._descriptions
+        for index in {*indices.tolist()} - known.keys():
+            # One at a time, so that the rounding is the same in a resumed run.
+            known[index] = self._describe(np.array([index]))[0]
+        return Described(
+            to_device(to_float(self.images[indices]), self.device).contiguous(),
+            torch.stack([known[index] for index in indices.tolist()]),
+            to_device(self.labels[indices], self.device).long(),
+        )
+
+    def seen(
+        self, batch: Described, uniforms: Iterator[Tensor], orientation: int = 0
+    ) -> list[Tensor]:
+        """Returns the whitened features of a batch, zoomed and shifted by the next `uniforms`."""
+        return self.whitened(self.sight(batch, uniforms, orientation))
+
+    def sight(self, batch: Described, uniforms: Iterator[Tensor], orientation: int = 0) -> Sight:
+        """Shows a batch to the frozen network, zoomed and shifted by the next `uniforms`."""
+        tone = self.generator.tone(batch.descriptions_BD)
+        taken = [*itertools.islice(uniforms, 3 * views_of(self.generator.side))]
+        views = [one[0] for one in augmented(standardized(batch.images, tone)[None], iter(taken))]
+        maps = self.stages([oriented(view, orientation) for view in views])
+        return Sight(views, tone, taken, orientation, maps)
+
+    def whitened(self, sight: Sight) -> list[Tensor]:
+        pairs = zip(sight.maps, self._whitening, strict=True)
+        return [pointwise(one, weight, bias) for one, (weight, bias) in pairs]
+
+    def look(self, batch: Described, whitened: Sequence[Tensor]) -> Look:
+        return Look.of(self.generator, batch.images, batch.descriptions_BD, whitened)
+
+    @cached_property
+    def _whitening(self) -> list[tuple[Tensor, Tensor]]:
+        orientations = itertools.cycle(self.recipe.orientations)
+
+        def features(views: Sequence[Tensor]) -> list[Tensor]:
+            orientation = next(orientations)
+            return self.stages([oriented(standardized(view), orientation) for view in views])
+
+        # A shard may be sorted by class, and no class should be seen in one orientation only.
+        shuffled = np.random.default_rng(0).permutation(self.shard)
+        return fitted_whitening(features, self.images, shuffled, self.device)
+
+    @cached_property
+    def scales(self) -> list[float]:
+        """How far each layout of a `Look` usually lies from its mean among the site's images."""
+        batch = self._described(
+            self.shard[np.linspace(0, len(self.shard) - 1, _AT_ONCE, dtype=int)]
+        )
+        centered = itertools.cycle(torch.tensor([0.0, 0.5, 0.5]).view(3, 1, 1))
+        layouts = self.look(batch, self.seen(batch, centered)).layouts
+        return [float((one.var(0) + _SCALE_FLOOR**2).sum().sqrt()) for one in layouts]

@@ -1,0 +1,437 @@
+"""Turns the sources of a new or resumed run's settings, and its images, into its plan.
+
+    Sources ──Request.of──▶ Request ──choose_settings──▶ settings ──prepared──▶ plan
+
+`plan_run` takes these steps for a new run of all nodes, and for one daemon. Simulators and daemons
+run the plan as it is. A resumed simulation takes only the last step, and `data check` and
+`overlay new`, which start no run, only the first two. A comparison aligns the scorers of its runs
+after the second step, and then hands each to `plan_run` if it has a time limit.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final, Literal, NamedTuple
+
+from msgspec import structs
+
+from p2pgan.config.model_kind import model_kind
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, config_from, flat, keys, value_of
+from p2pgan.errors import ConfigError, DataError
+from p2pgan.gan.hardware import cores
+from p2pgan.gan.scoring import resnet
+from p2pgan.images.reading.fitting import reading_progress
+from p2pgan.images.reading.sources import Survey
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.overlay.group_file import is_group, listed_in
+from p2pgan.overlay.resolve import is_family
+from p2pgan.paths import data_dir
+from p2pgan.plan import compatibility
+from p2pgan.plan.components import Clock
+from p2pgan.plan.defaults import is_built_in, on_one_machine, overlay_properties, with_settings
+from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
+from p2pgan.plan.prepare import prepare, prepare_all, with_model, with_worker
+from p2pgan.plan.reading import has_own
+from p2pgan.plan.resolver import Resolved, fetch_model_weights, resolve
+from p2pgan.plan.situation import Situation, Way
+from p2pgan.plan.start import keep_private, stored_config, versions
+from p2pgan.plan.validation import failure_warning
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.request.briefing import Forecast, brief, is_instant, tell_counts
+from p2pgan.request.sources import Layer, Sources, check_clock
+from p2pgan.request.time_limit import (
+    check_open_length,
+    length_in_processor_time,
+    length_in_time,
+    no_common_clock,
+    smaller_batch,
+)
+from p2pgan.results.scoring_time import fewer_scorings
+from p2pgan.text.escaping import printable, shell_word
+from p2pgan.text.notes import Say, only_warnings, unheard
+from p2pgan.types import COORDINATOR
+
+
+class Daemon(NamedTuple):
+    """The one node that a process runs, and what it has learned from the others."""
+
+    node: str
+    sites: Sequence[Survey] = ()
+    """The images of all nodes, if they have met."""
+    agreed: Callable[[RunConfig], RunConfig] = lambda config: config
+    """Checks the chosen settings against the group's, and adds the classes of running nodes."""
+    joins: bool = False
+    """Whether it enters a run in progress for the first time."""
+    since: int = 0
+    """1 for the first worker that joins late, 2 for the second, and so on."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Request:
+    """The run that a user asks for, before any default is chosen or any image is read."""
+
+    sources: Sources
+    clock: Clock
+    config: RunConfig
+    given: Collection[str]
+    """The keys that get no default."""
+    is_new: bool
+    """Whether it gets tuned defaults. Settings from a stored or a running run get none."""
+    minutes: float | None = None
+    """The time limit of a run in lockstep, whose settings get the iterations that should fit."""
+    daemon: Daemon | None = None
+    """`None` if the command starts all nodes."""
+    is_processor_time: bool = False
+    """Whether `minutes` count the time of all cores, as in a comparison."""
+    will_start: bool = True
+    """Whether the plan is to be run, so that its scorer is needed."""
+    title: str = "this run"
+    """What warnings call it."""
+
+    @classmethod
+    def of(cls, sources: Sources, clock: Clock, *beneath: Layer) -> Request:
+        """Returns the request for all nodes. Settings `beneath` override only the defaults."""
+        config, given, minutes = sources.config(*beneath), {*flat(sources.given())}, None
+        if config.minutes and clock == "torchrun":
+            raise no_common_clock()
+        if config.minutes and clock == "lockstep":
+            config, minutes = with_settings(config, {"minutes": None}), config.minutes
+        if sources.is_stored:
+            typed = flat(replace(sources, file=None).given())
+            config = _without_unfit_pairs(config, typed)
+            # It lists every key, but its plain values are no choice on another overlay.
+            given = {*typed} if "overlay" in typed else given
+        return cls(
+            sources=sources,
+            clock=clock,
+            config=config,
+            given=given,
+            is_new=not sources.is_stored,
+            minutes=minutes,
+        )
+
+
+class Start(NamedTuple):
+    """A plan, and how it is to be run."""
+
+    plan: Plan
+    clock: Clock
+    minutes: float | None = None
+    """The time limit of a run in lockstep."""
+    defaults: Mapping[str, str] = {}
+    """The keys that got a default, with the reason for each."""
+    fitted: Collection[str] = ()
+    """The keys whose values follow from the time limit and this machine's speed."""
+    start_s: float | None = None
+    """When the time limit began; `None`: with the first round."""
+    name: str | None = None
+    """The name of the run that a replay repeats."""
+
+
+def plan_run(
+    request: Request, say: Say, briefing: Say | None = None, start_s: float | None = None
+) -> Start:
+    """Chooses a run's open settings, reads its images, and fits it to its time limit.
+
+    Args:
+        say: is told of settings that have no effect or are known to fail.
+        briefing: is told of the images, the model, and the expected time and traffic. Without it,
+            the speed is measured only if a time limit needs it.
+        start_s: when the command began, if its time limit covers all of it and not only the
+            rounds. A model that is fitted in seconds has no rounds to limit, but meets that limit.
+    Raises:
+        P2PGanError: if the run cannot start.
+    """
+    clock, daemon, minutes = request.clock, request.daemon, request.minutes
+    if clock != "daemons":
+        check_clock(request.config, "lockstep" if clock == "torchrun" else clock)
+    chosen = choose_settings(request, say)
+    config = daemon.agreed(chosen.config) if daemon else chosen.config
+    compatibility.check(with_model(config), clock)
+    if line := request.sources.unread(config, clock):
+        say(line)
+    if (start_s is not None or request.is_processor_time) and is_instant(config):
+        minutes = None
+    if minutes:
+        check_open_length(config)
+    tell = say if daemon else _of_images(config, briefing, is_timed=bool(minutes))
+    with reading_progress(briefing or unheard):
+        plan = prepared(config, clock, tell, daemon)
+    if not isinstance(plan, LoadedPlan):
+        return Start(plan, clock, None, chosen.reasons)
+    is_warned = request.is_new or not daemon
+    if is_warned and (line := failure_warning(plan, request.config, clock, request.title)):
+        say(line)
+    if not daemon:
+        tell_counts(plan, tell)
+    plan, forecast, fitted = _in_time(plan, config, replace(request, minutes=minutes), tell)
+    if request.will_start:
+        plan.load_scorer()
+    if request.is_processor_time:  # a comparison tells the time of all its runs at once
+        return Start(plan, clock, minutes, chosen.reasons, fitted)
+    if forecast and minutes:
+        for line in forecast.lines_in(minutes, start_s=start_s):
+            tell(line)
+    elif briefing:
+        brief(plan, briefing, is_virtual=clock == "virtual")
+    return Start(plan, clock, minutes, chosen.reasons, fitted, start_s)
+
+
+def choose_settings(request: Request, say: Say, *, fetches: bool = True) -> Resolved:
+    """Returns a run's settings with its defaults, and gets the pretrained weights that they need.
+
+    `say` is told if the run does without its classes or the best scorer. Unless it `fetches` the
+    weights, it takes them for granted.
+    """
+    config, daemon = request.config, request.daemon
+    way: Way = "daemon" if daemon else "all nodes"
+    sites = daemon.sites if daemon else ()
+    run = Situation(
+        config=config,
+        given=request.given,
+        way=way,
+        data_dir=data_dir(),
+        sites=sites,
+        has_met=bool(sites),
+    )
+    chosen = Resolved(run)
+    # A daemon builds its networks only once it has joined the others and changed its log.
+    is_needed = request.is_new or (daemon is not None and daemon.node != COORDINATOR)
+    if fetches and is_needed and model_kind(config.model).is_pretrained:
+        fetch_model_weights(config)
+    if request.is_new:
+        if not daemon and (overlay := listed_in(config.overlay)) and is_group(overlay):
+            say(f"warning: only `p2pgan node start` reads the settings in {config.overlay}")
+        with reading_progress(say):
+            chosen = resolve(run, resnet.fetched if fetches else None)
+        for line in (*chosen.warnings(request.title), *chosen.notes):
+            say(line)
+    if request.clock == "virtual":
+        chosen.override(
+            overlay_properties(chosen.config, request.given, say), "the overlay states it"
+        )
+    if request.clock == "daemons" and not daemon:
+        chosen.override(on_one_machine(config), "all nodes are on this machine")
+    return chosen
+
+
+def prepared(
+    config: RunConfig, clock: Clock, say: Say = unheard, daemon: Daemon | None = None
+) -> Plan:
+    """Reads the images of a run whose settings are chosen, and checks it against its clock."""
+    if daemon is not None:
+        is_hub = daemon.node == COORDINATOR
+        plan = prepare(config, data_dir(), say, is_coordinator=is_hub, clock=clock)
+        return with_worker(plan, daemon.node, daemon.since) if daemon.since else plan
+    if clock == "daemons":
+        return prepare_all(config, data_dir(), say)
+    if clock == "virtual":
+        from p2pgan.sim.virtual import run as virtual  # a run imports only its own simulator
+
+        return virtual.prepared(config, data_dir(), say)
+    from p2pgan.sim.lockstep import run as lockstep
+
+    return lockstep.prepared(config, data_dir(), clock, say)
+
+
+def _of_images(config: RunConfig, briefing: Say | None, *, is_timed: bool) -> Say:
+    """Returns who hears how a run's images are read. Built-in data sets need no word."""
+    if is_built_in(config):
+        return unheard
+    if briefing is None:
+        return only_warnings if has_own(config) or is_timed else unheard
+    return lambda line: briefing(printable(line))
+
+
+def _in_time(
+    plan: LoadedPlan, config: RunConfig, request: Request, say: Say
+) -> tuple[LoadedPlan, Forecast | None, Collection[str]]:
+    """Fits a plan that was prepared from `config` to its time limit, by its speed on this machine.
+
+    Returns the plan, its speed if all its nodes train here in lockstep, and the keys that changed.
+    """
+    daemon, given = request.daemon, {*request.given, *flat(request.sources.given())}
+    values: dict[str, Any] = {}
+    if daemon is not None:  # sites must agree on the batch, so it does not depend on their speed
+        is_fresh = request.is_new or daemon.joins
+        if config.minutes and is_fresh and plan.system.is_owner(daemon.node):
+            values = fewer_scorings(plan, plan.limit_s, given)
+        return _with(plan, values), None, values
+    # `up` keeps its time limit in the settings, and its daemons share this machine's cores.
+    is_up = request.clock == "daemons" and not is_built_in(config)
+    if not (minutes := config.minutes if is_up else request.minutes):
+        return plan, None, ()
+    forecast = Forecast.of(plan)
+    limit_s = 60 * minutes / (forecast.cores if request.is_processor_time else 1)
+    if batch := smaller_batch(forecast, limit_s, given):
+        smaller = prepared(with_settings(config, batch), request.clock)
+        assert isinstance(smaller, LoadedPlan)
+        plan, forecast = smaller, Forecast.of(smaller)
+    if is_up:
+        values = fewer_scorings(plan, plan.limit_s, given, is_one_node=False)
+    elif request.is_processor_time:
+        values = length_in_processor_time(forecast, minutes, given)
+    else:
+        values = length_in_time(forecast, minutes, given, say)
+    plan = _with(plan, values)
+    return plan, replace(forecast, plan=plan), {*batch, *values}
+
+
+def _with(plan: LoadedPlan, values: Mapping[str, Any]) -> LoadedPlan:
+    """Returns the plan with other values for keys that its images and networks do not follow."""
+    return replace(plan, config=with_settings(plan.config, values)) if values else plan
+
+
+def _without_unfit_pairs(config: RunConfig, typed: Mapping[str, Any]) -> RunConfig:
+    """Drops a stored run's pairs and their last mean, if the `typed` changes rule pairs out."""
+    if config.exchange.draw != "pairs" or "exchange.draw" in typed:
+        return config
+    chosen = algorithm(config.algorithm)
+    if chosen.family == "average" and not compatibility.conflicts(config, None, chosen):
+        return config
+    return with_settings(config, {"exchange.draw": "auto", "final": typed.get("final", "none")})
+
+
+LENGTH: Final = ("iterations", "minutes", "score.patience", "virtual.duration_s")
+ROUNDING: Final = (
+    "device",
+    "engine.threads",
+    "engine.block_nodes",
+    "engine.precision",
+    "train.precision",
+)
+FREE: Final = (
+    *(
+        "privacy.budget",
+        "engine.checkpoint_every",
+        "engine.checkpoint_s",
+        "engine.rank_timeout_s",
+        "log.part_bytes",
+    ),
+    *("data", "dataset", "start_from", *CODE_KEYS),  # images and code may lie elsewhere
+)
+
+
+class Resumed(NamedTuple):
+    """A simulation that is about to resume."""
+
+    directory: RunDirectory
+    config: RunConfig
+    clock: Literal["lockstep", "virtual"]
+    is_over: bool
+    """Whether the run has finished and the user did not ask to extend it."""
+    notes: list[str]
+    """Remarks for the user."""
+    minutes: float | None = None
+    """For how much longer a run in lockstep is to train, if a time was given."""
+
+    def start(self, clock: Clock, briefing: Say = unheard, start_s: float | None = None) -> Start:
+        """Reads the run's images. With `start_s`, as for `plan_run`, it tells what time remains."""
+        minutes = None if start_s is not None and is_instant(self.config) else self.minutes
+        if minutes:
+            check_open_length(self.config)
+        try:
+            plan = prepared(self.config, clock, briefing)
+        except DataError as error:
+            if ({*error.settings.values(), error.at} & {*keys()}) <= {*LENGTH, *ROUNDING, *FREE}:
+                raise
+            hint = "a resumed run keeps its settings, so start a new run with "
+            hint += f"`--from {shell_word(self.directory.path)}`"
+            hint += f", and for that one {error.hint}" if error.hint else ""
+            raise error.changed(hint=hint) from None
+        if isinstance(plan, LoadedPlan):
+            plan.load_scorer()
+        if minutes and start_s is not None and isinstance(plan, LoadedPlan):
+            for line in Forecast.of(plan).lines_in(minutes, self.config.iterations, start_s):
+                briefing(line)
+        return Start(plan, clock, minutes, start_s=start_s)
+
+
+def resumed(
+    path: Path, given: Mapping[str, Any], *, out: object, recipe: object, wanted_clock: str
+) -> Resumed:
+    """Loads the settings of the simulation at `path`, in order to resume it.
+
+    `given` has the settings that the user passed now; only a few, such as `iterations`, may differ
+    from the stored ones. `out` and `recipe` must be `None`. `wanted_clock` is the simulator that
+    the user asked for.
+
+    Raises:
+        P2PGanError: if it is not a simulation, or a setting may not change on resume.
+    """
+    from p2pgan.daemon.directory import resumed_config  # a new simulation needs nothing of daemons
+
+    at = f"--resume {path}"
+    if out is not None or recipe is not None:
+        raise ConfigError(
+            message=f"cannot use `--out` or a recipe (`{out or recipe}`) when resuming",
+            at=at,
+            hint="leave it out; a run resumes in its own directory, with its stored settings",
+        )
+    directory = RunDirectory.open(path.resolve())
+    if any(log != directory.events for log in directory.event_files()):
+        hint = "resume it with `p2pgan up --resume` or `p2pgan node start --resume`"
+        raise ConfigError(message="this is a networked run, not a simulation", at=at, hint=hint)
+    was, about = stored_config(directory), directory.read_run_toml().get(RUN_TABLE, {})
+    clock, given, minutes = about.get("clock", "lockstep"), dict(given), None
+    if clock == "lockstep" and "minutes" in given:
+        # One more round makes a finished run resumable. The time then decides its real length.
+        minutes = config_from({"minutes": given.pop("minutes")}, at=at).minutes
+        given["iterations"] = was.iterations + (was.exchange_every or 1)
+    config = resumed_config(directory, given, has_its_overlay=True)
+    changed = {key for key in flat(given) if value_of(config, key) != value_of(was, key)}
+    if fixed := sorted(changed - {*LENGTH, *ROUNDING, *FREE}):
+        raise ConfigError(
+            message=f"cannot change {', '.join(f'`{key}`' for key in fixed)} when resuming",
+            at=at,
+            hint="leave these settings out; the run reads them from its `run.toml`",
+        )
+    # `lockstep` is the default, so the user may not have chosen it.
+    if wanted_clock not in ("lockstep", clock):
+        message = f"the run began with `--clock {clock}`, so it cannot resume with `{wanted_clock}`"
+        raise ConfigError(message=message, at=at)
+    check_clock(config, clock)
+    keep_private(config, directory)
+    if clock == "virtual":
+        _check_no_shorter(was, config, at)
+    is_finished = directory.summary.is_file() and not directory.read_summary().get("interrupted")
+    if is_finished and changed.isdisjoint(LENGTH):
+        more = "time with `--minutes TOTAL`" if was.minutes else "iterations with `-i TOTAL`"
+        note = f"the run has finished; to train it further, give more {more}"
+        if config.privacy.budget != was.privacy.budget:
+            raise ConfigError(
+                message="the run has finished, so a new ε cannot change its guarantee",
+                at=at,
+                hint="leave the setting out, or give more iterations with `-i TOTAL` as well",
+            )
+        return Resumed(directory, config, clock, True, [note])
+    has_star = clock == "virtual" and algorithm(config.algorithm).has_coordinator
+    if not is_family(config.overlay) and not has_star:  # the file may have moved or changed
+        config = structs.replace(config, overlay=str(directory.overlay_json))
+    others = sorted(changed.intersection(ROUNDING))
+    others += [name for name, now in versions().items() if directory.made_by().get(name) != now]
+    if config.engine.threads is None and about.get("threads") != cores():
+        others.append("threads")
+    effect = "it may train differently" if "p2pgan" in others else "results may differ by rounding"
+    notes = [f"changed since the last start: {', '.join(others)}; {effect}"] if others else []
+    if clock == "virtual":
+        notes.append("a run in virtual time resumes by replaying from its beginning")
+    return Resumed(directory, config, clock, False, notes, minutes)
+
+
+def _check_no_shorter(was: RunConfig, config: RunConfig, at: str) -> None:
+    """Rejects lowering `virtual.duration_s` or `score.patience` on resume; 0 means no limit.
+
+    A run in virtual time resumes by replaying from its start, so a shorter run would replace it.
+    """
+    for key in ("virtual.duration_s", "score.patience"):
+        before, now = value_of(was, key), value_of(config, key)
+        if now and (not before or now < before):
+            raise ConfigError(
+                message=f"cannot tighten `{key}` from {before or 'no limit'} to {now:g} when "
+                "resuming: the stored run would be replaced by a shorter one",
+                at=at,
+                hint="leave the setting out, or start a new run",
+            )
