@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, Final
+from typing import IO, Any, Final
 
 from p2pgan.errors import P2PGanError
 from p2pgan.system.locks import LOCK_FILE
@@ -403,3 +403,11 @@ def natural(name: str) -> list[tuple[int, str]]:
         (int(part), "") if part.isascii() and part.isdigit() else (-1, part)
         for part in re.split(r"([0-9]+)", name)
     ]
+
+
+def private(path: Path) -> IO[bytes]:
+    """Creates a file that only its owner can read, and opens it for writing."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    with suppress(OSError):  # Windows ignores the mode, and some file systems have no permissions
+        keep_secret(path)
+    return os.fdopen(descriptor, "wb")

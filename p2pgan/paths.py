@@ -1,9 +1,14 @@
-"""Paths of data sets and temporary runs, and the check against overwriting files."""
+"""Paths of data sets, temporary runs and nodes' images, and the check against overwriting files."""
 
+import hashlib
 import os
+from contextlib import suppress
 from pathlib import Path
 
-from p2pgan.errors import ConfigError, P2PGanError
+from platformdirs import user_cache_path
+
+from p2pgan.errors import ConfigError, DataError, P2PGanError
+from p2pgan.files import made_whole, private
 from p2pgan.temporary import temporary_folder
 
 PathLike = str | os.PathLike[str]
@@ -31,8 +36,6 @@ def data_dir() -> Path:
     chosen = os.environ.get("P2PGAN_DATA_DIR", "").rstrip("\r\n")
     if chosen:
         return Path(chosen).expanduser()
-    from platformdirs import user_cache_path
-
     return user_cache_path("p2pgan", appauthor=False) / "data"
 
 
@@ -48,3 +51,35 @@ def check_free(out: Path, kind: type[P2PGanError], *, force: bool) -> None:
             at=str(out),
             hint="pass `--force` to replace it",
         )
+
+
+def usual_store() -> Path:
+    """Returns the default folder for cached images, inside the user's cache directory."""
+    return user_cache_path("p2pgan", appauthor=False) / "own"
+
+
+def remember(run: Path, node: str, data: str) -> None:
+    """Saves `data`, the path of a node's images, so that the run can be resumed without it.
+
+    The path is private, so it goes into the user's cache instead of the run directory `run`.
+
+    Raises:
+        DataError: if the path cannot be saved.
+    """
+    note = _note(run, node)
+    with suppress(OSError):  # `made_whole` says why
+        note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with made_whole(note, DataError) as part, private(part) as file:
+        file.write(os.fsencode(Path(data).expanduser().absolute()))
+
+
+def remembered(run: Path, node: str) -> str | None:
+    """Returns the path that `remember` stored on this machine, if any."""
+    with suppress(OSError):
+        return os.fsdecode(_note(run, node).read_bytes())
+    return None
+
+
+def _note(run: Path, node: str) -> Path:
+    name = hashlib.blake2b(repr((str(run.resolve()), node)).encode(), digest_size=16).hexdigest()
+    return usual_store() / "runs" / name

@@ -14,6 +14,7 @@ from torch import Tensor
 from torch.utils._pytree import tree_leaves
 from torch.utils.data import DataLoader, Dataset, IterableDataset, Subset, TensorDataset
 
+from p2pgan.data.arrays import SUFFIXES, ArrayPart
 from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES, load
 from p2pgan.data.examples import NAMES, Examples, examples_of, read_examples
 from p2pgan.data.memory import MemoryImages, Site, Stream, hold, place_of
@@ -23,7 +24,7 @@ from p2pgan.gan.modules.copies import own_randomness
 from p2pgan.gan.modules.state import CPU, seeded
 from p2pgan.gan.modules.task_network import TaskNetwork
 from p2pgan.images.reading import arrays, levels
-from p2pgan.images.reading.arrays import IMAGES, LABELS, MASKS, ArrayPart, scaled_part
+from p2pgan.images.reading.arrays import IMAGES, LABELS, MASKS, scaled_part
 from p2pgan.images.reading.fitting import DARK
 from p2pgan.images.reading.levels import OVERSHOOT
 from p2pgan.images.reading.own import CLASSES_MAX
@@ -216,7 +217,7 @@ def _of_path(
     data: str | os.PathLike[str], is_exact: bool
 ) -> tuple[dict[str, str], MemoryImages | None]:
     path = absolute(data)
-    if path.suffix.lower() in arrays.SUFFIXES:
+    if path.suffix.lower() in SUFFIXES:
         images = _held({"": path}, is_exact)
         return {"dataset": images.name}, images
     is_name = isinstance(data, str) and data == path.name and not path.exists()
@@ -224,7 +225,7 @@ def _of_path(
 
 
 def _of_file(path: Path) -> Site:
-    if path.suffix.lower() not in arrays.SUFFIXES:
+    if path.suffix.lower() not in SUFFIXES:
         return path
     parts, passed_over = arrays.read_arrays(Rules(), path)
     if passed_over:
@@ -321,7 +322,7 @@ def _range(images: npt.NDArray[Any], ends: tuple[float, float], at: str) -> tupl
     return tuple(end for black, white in windows for end in (black, max(1, white)))
 
 
-def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:
+def _part(stack: Stack, ends: tuple[float, float], at: str) -> ArrayPart:
     # The user may change that array later.
     part = scaled_part(Rules(), stack.images.copy(), ends, at)
     if stack.masks is not None:

@@ -17,13 +17,12 @@ from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.comparison.training import Step
 from p2pgan.config.scorers import titles_of
-from p2pgan.images.reading.fitting import reading_progress
 from p2pgan.paths import data_dir
 from p2pgan.plan.placement import is_tried_for_room, placement_of
 from p2pgan.plan.prepare import prepare, with_model
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.virtual.run import Progress
-from p2pgan.text.notes import only_warnings
+from p2pgan.text.notes import only_warnings, reading_progress
 from p2pgan.text.wording import count_text, number_text
 
 GOES_ON = "run the same command to resume; the interrupted run restarts from the beginning"

@@ -19,11 +19,11 @@ from p2pgan.api.tracking import Tracking
 from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES, main_metric
 from p2pgan.files import waiting_for_room
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.images.reading.fitting import reading_progress
 from p2pgan.record import schema
 from p2pgan.record.scores import mean_fid
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.text.escaping import printable
+from p2pgan.text.notes import reading_progress
 from p2pgan.text.wording import left_text, time_left_s
 from p2pgan.views.terminal.overview import COSTS, costs_text
 

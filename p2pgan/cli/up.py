@@ -76,7 +76,7 @@ def up(
     warm_up()  # lets the children's slow imports overlap with this process's
     from p2pgan.daemon.up import supervisor
     from p2pgan.daemon.up.processes import RestartPolicy
-    from p2pgan.images.reading.fitting import reading_progress
+    from p2pgan.text.notes import reading_progress
 
     policy = RestartPolicy(when=restart.value, most=restart_max)
     with (

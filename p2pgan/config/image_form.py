@@ -265,3 +265,21 @@ class Meaning(NamedTuple):
             tuple(bytes.fromhex(value[1:])) if value[0] == "#" else (min(int(value), 255),) * 3
             for value in firsts
         ]
+
+
+class Levels(NamedTuple):
+    """What an image's header and pixels say about its gray levels."""
+
+    kind: str
+    """`ct`, `integers` or `floats`; or `volume` or `windowed`, which have windows of their own."""
+    low: float
+    high: float
+    """Its lowest and highest values, apart from stray pixels."""
+    may_be_ct: bool = False
+    """Whether it could be a part of a CT scan that shows no air."""
+    offset: int = 0
+    """What to subtract to get Hounsfield units."""
+    declared: Window | None = None
+    """The window that a CT file names, or the linear one by which a file is `windowed`."""
+    is_negative: bool = False
+    """Whether its lowest values are white."""

@@ -20,8 +20,8 @@ from filelock import FileLock
 from p2pgan.errors import CheckpointError, DataError, RecordError
 from p2pgan.files import made_whole, write_atomic
 from p2pgan.gan.checkpoint import about_of, encode, load
-from p2pgan.images.reading.cache import remember, remembered
 from p2pgan.node.saving import previous_of
+from p2pgan.paths import remember, remembered
 from p2pgan.record.rundir import EARLIER, RunDirectory, earlier_runs
 from p2pgan.results.finished import is_result, stored_outcome
 from p2pgan.results.scoring_step import BEST

@@ -6,8 +6,8 @@ Test images are kept apart from here on, and serve only for scores.
 import gzip
 import hashlib
 import importlib.util
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple, Self
@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, Self
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.config.image_form import VOID
+from p2pgan.config.image_form import LABELS_MAX, VOID
 from p2pgan.data.benchmarks.read import (
     MissingDataError,
     elsewhere,
@@ -25,7 +25,7 @@ from p2pgan.data.benchmarks.read import (
     read_published,
 )
 from p2pgan.errors import DataError, unknown_name
-from p2pgan.pixels import ImagesU8, Labels
+from p2pgan.pixels import ImagesU8, Indices, Labels
 
 # Says which images a site held out, in a form that outlasts changes to the images and the reader.
 #
@@ -182,9 +182,9 @@ class Dataset:
         """Returns a copy with only these training and test images, and all that goes with them."""
         arrays: dict[str, Any] = {}
         for name in PER_IMAGE:
-            for field, chosen in ((name, training), (f"test_{name}", tests)):
-                if (values := getattr(self, field)) is not None:
-                    arrays[field] = values[chosen]
+            for key, chosen in ((name, training), (f"test_{name}", tests)):
+                if (values := getattr(self, key)) is not None:
+                    arrays[key] = values[chosen]
         return replace(self, **arrays)
 
 
@@ -305,3 +305,30 @@ _LOADERS: dict[str, Callable[[Path], Dataset]] = {
 
 DATASETS = tuple(_LOADERS)
 """The names that `load` knows."""
+
+
+TEST_MIN = 2
+"""Fewest test images: FID needs a covariance."""
+
+
+@dataclass(frozen=True, eq=False)
+class RunImages:
+    """The images that this process has loaded, with the indices that belong to each node."""
+
+    dataset: Dataset
+    whole: Dataset
+    """The full data set. `dataset` is a subset of it if the setting `images` limits the count."""
+    classes: tuple[str, ...] = ()
+    """Class names by label, for a node's own or in-memory images."""
+    sites: Mapping[str, tuple[Indices, Indices | None]] = field(default_factory=dict)
+    """Positions of the training images of each node, and of the test images that only it has."""
+    plan: str | None = None
+    """The value of `site.plan` by which the images were read."""
+
+
+def labels_shown(masks_MHW: ImagesU8) -> np.ndarray:
+    """Returns which label numbers each mask has, `[M, 1 + LABELS_MAX]`. No mask has the label 0."""
+    shown = np.zeros((len(masks_MHW), 1 + LABELS_MAX), bool)
+    for row, mask_HW in zip(shown, masks_MHW, strict=True):
+        row[1:] = np.bincount(mask_HW.ravel(), minlength=len(row))[1 : len(row)]
+    return shown

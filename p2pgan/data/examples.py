@@ -9,8 +9,8 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.data.arrays import arrays_of
 from p2pgan.errors import DataError
-from p2pgan.images.reading.arrays import arrays_of
 from p2pgan.pixels import to_float
 
 Array = npt.NDArray[Any]

@@ -20,12 +20,11 @@ from weakref import WeakValueDictionary
 import numpy as np
 from torch.utils.data import DataLoader, IterableDataset, Subset
 
+from p2pgan.data.arrays import ArrayPart
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import MEMORY
 from p2pgan.data.examples import Examples
 from p2pgan.errors import DataError
-from p2pgan.images.reading.arrays import ArrayPart
-from p2pgan.images.reading.cache import usual_store
 from p2pgan.images.reading.held_out import ImageSpec
 from p2pgan.images.reading.own import (
     OwnImages,
@@ -34,6 +33,7 @@ from p2pgan.images.reading.own import (
     read_own,
     with_all_classes,
 )
+from p2pgan.paths import usual_store
 from p2pgan.text.notes import Say, unheard
 
 _HELD_OUT_MAX: Final = 250

@@ -14,7 +14,7 @@ from p2pgan.config.image_form import sample_size
 from p2pgan.config.run import RunConfig
 from p2pgan.data.sheets import overlaid
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
-from p2pgan.files import made_whole
+from p2pgan.files import made_whole, private
 from p2pgan.gan.family import SiteImages
 from p2pgan.gan.models import model
 from p2pgan.gan.sampler import stretched
@@ -26,8 +26,7 @@ from p2pgan.images.min_patients import (
     whole_shards,
 )
 from p2pgan.images.reading.briefing import is_of_plan
-from p2pgan.images.reading.cache import private
-from p2pgan.images.reading.fitting import evenly_spaced, reading_progress
+from p2pgan.images.reading.fitting import evenly_spaced
 from p2pgan.images.reading.own import OwnImages
 from p2pgan.images.reading.tree import CONTACT_SHEET
 from p2pgan.images.reading.words import is_id
@@ -40,7 +39,7 @@ from p2pgan.record.schema import Disagreement
 from p2pgan.request.planning import Request, choose_settings
 from p2pgan.request.sources import Sources
 from p2pgan.results.gaps import disagreements
-from p2pgan.text.notes import Say
+from p2pgan.text.notes import Say, reading_progress
 from p2pgan.views.pictures import png, rows_figure
 
 _COLUMNS: Final = 10

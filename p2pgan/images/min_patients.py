@@ -13,7 +13,7 @@ import numpy as np
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import OWN, Dataset
+from p2pgan.data.datasets import OWN, Dataset, labels_shown
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import model
 from p2pgan.images.reading.held_out import ImageSpec, with_enough_tests
@@ -25,11 +25,11 @@ from p2pgan.images.small_classes import (
     at_site,
     classes_text,
     label_name,
-    labels_shown,
     patients_text,
 )
 from p2pgan.pixels import Indices
 from p2pgan.plan.reading import (
+    NoLargeClassError,
     asks_for_limit,
     has_own,
     own_places,
@@ -51,10 +51,6 @@ _POOLING = (
 
 Shards = Mapping[str, tuple[Dataset, Indices]]
 """The training images of each site, by its name. The only site's name is empty."""
-
-
-class NoLargeClassError(DataError):
-    """A site has enough patients in all, but not in any one class, and no others have classes."""
 
 
 def protected(

@@ -6,10 +6,9 @@ from typing import Final, Literal
 
 import numpy as np
 
-from p2pgan.config.image_form import LABELS_MAX
 from p2pgan.data.datasets import Dataset
 from p2pgan.files import natural
-from p2pgan.pixels import ImagesU8, Indices
+from p2pgan.pixels import Indices
 from p2pgan.text.wording import count_text, names_text
 
 _LISTED_MAX: Final = 6
@@ -102,14 +101,6 @@ def patients_by_class(data: Dataset) -> dict[int, int]:
     pairs = np.unique(np.stack([data.labels, patients]), axis=1)
     labels, counts = np.unique(pairs[0], return_counts=True)
     return dict(zip(labels.tolist(), counts.tolist(), strict=True))
-
-
-def labels_shown(masks_MHW: ImagesU8) -> np.ndarray:
-    """Returns which label numbers each mask has, `[M, 1 + LABELS_MAX]`. No mask has the label 0."""
-    shown = np.zeros((len(masks_MHW), 1 + LABELS_MAX), bool)
-    for row, mask_HW in zip(shown, masks_MHW, strict=True):
-        row[1:] = np.bincount(mask_HW.ravel(), minlength=len(row))[1 : len(row)]
-    return shown
 
 
 def label_name(label: str) -> str:

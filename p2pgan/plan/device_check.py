@@ -15,6 +15,7 @@ from torch import Tensor
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from
+from p2pgan.data.arrays import ArrayPart
 from p2pgan.data.memory import hold
 from p2pgan.devices import to_device
 from p2pgan.errors import P2PGanError, out_of_memory
@@ -23,7 +24,6 @@ from p2pgan.gan.hardware import has_bfloat16, products_in
 from p2pgan.gan.latents import images
 from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam
-from p2pgan.images.reading.arrays import ArrayPart
 from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.loaded import LoadedPlan

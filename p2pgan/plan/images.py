@@ -6,7 +6,7 @@ subfolders of `sites:PATH`. Both give a node the same shard, test images and lab
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,13 +17,24 @@ from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.values import check
-from p2pgan.data.datasets import DATASETS, FOLDER, MEMORY, OWN, SITES, Dataset, Split, kind_of, load
+from p2pgan.data.arrays import ArrayPart
+from p2pgan.data.datasets import (
+    DATASETS,
+    FOLDER,
+    MEMORY,
+    OWN,
+    SITES,
+    Dataset,
+    RunImages,
+    Split,
+    kind_of,
+    load,
+)
 from p2pgan.data.examples import read_examples
 from p2pgan.data.memory import is_held
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import USUAL_MODEL, model, task_of
 from p2pgan.images.min_patients import without_unlisted
-from p2pgan.images.reading.arrays import ArrayPart
 from p2pgan.images.reading.fitting import fitted_arrays
 from p2pgan.images.reading.own import (
     OwnImages,
@@ -35,7 +46,7 @@ from p2pgan.images.reading.own import (
 from p2pgan.images.reading.rules import room_for
 from p2pgan.overlay.graph import composed
 from p2pgan.pixels import Indices
-from p2pgan.plan.reading import check_labeled, read_sites, reading_rules, wanted_shape
+from p2pgan.plan.reading import check_apart, check_labeled, read_sites, reading_rules, wanted_shape
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.notes import Say, unheard
 from p2pgan.types import SITE_SEPARATOR
@@ -47,21 +58,6 @@ rates one above an unseen image of the same class."""
 
 _UNITS: Final = ("image", "file", "patient")
 """The values of `Dataset.unit`, from the weakest on."""
-
-
-@dataclass(frozen=True, eq=False)
-class RunImages:
-    """The images that this process has loaded, with the indices that belong to each node."""
-
-    dataset: Dataset
-    whole: Dataset
-    """The full data set. `dataset` is a subset of it if the setting `images` limits the count."""
-    classes: tuple[str, ...] = ()
-    """Class names by label, for a node's own or in-memory images."""
-    sites: Mapping[str, tuple[Indices, Indices | None]] = field(default_factory=dict)
-    """Positions of the training images of each node, and of the test images that only it has."""
-    plan: str | None = None
-    """The value of `site.plan` by which the images were read."""
 
 
 def drawn_by_content(images: np.ndarray, purpose: bytes) -> np.ndarray:
@@ -375,26 +371,6 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
             f"warning: {len(shard)} images{whose} to train on, fewer than a batch{size}: "
             "batches will repeat images, so a smaller `--batch-size` is cheaper"
         )
-
-
-def check_apart(config: RunConfig) -> None:
-    """Rejects `partition`, `images` and `exchange_epochs`, which need one common data set.
-
-    It is called for runs in which each node has its own images.
-    """
-    usual = RunConfig()
-    for key, hint in (
-        ("partition", "leave it out; each node trains on all of its own images"),
-        ("images", "leave it out; each node trains on all of its own images"),
-        ("exchange_epochs", "use `--exchange-every`, since epochs differ between unequal shards"),
-    ):
-        value = getattr(config, key)
-        if value != getattr(usual, key):
-            raise ConfigError(
-                message=f"cannot use `{key}={value}` when each node has its own data set",
-                at=f"--{key.replace('_', '-')}",
-                hint=hint,
-            )
 
 
 def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:

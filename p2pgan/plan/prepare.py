@@ -16,7 +16,7 @@ from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE, RANDOM
 from p2pgan.config.training import TrainConfig
 from p2pgan.config.values import check
 from p2pgan.data.benchmarks.read import MissingDataError
-from p2pgan.data.datasets import OWN, Dataset, Split, kind_of
+from p2pgan.data.datasets import OWN, Dataset, RunImages, Split, kind_of
 from p2pgan.data.partition import check_shards, partition
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of
@@ -35,9 +35,7 @@ from p2pgan.plan.compatibility import of_coordinator_without_images, refuse
 from p2pgan.plan.components import Choices, Clock
 from p2pgan.plan.guarantee import check_unit
 from p2pgan.plan.images import (
-    RunImages,
     by_node,
-    check_apart,
     check_small,
     drawn_by_content,
     for_scores,
@@ -58,6 +56,7 @@ from p2pgan.plan.plan import classes_of, model_of, overlay_of
 from p2pgan.plan.reading import (
     asks_for_limit,
     can_stretch,
+    check_apart,
     check_masks,
     has_own,
     has_secrets,

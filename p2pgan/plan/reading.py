@@ -7,6 +7,7 @@ from pathlib import Path
 
 import msgspec
 
+from p2pgan import paths
 from p2pgan.config.image_form import plan_of
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
@@ -26,6 +27,10 @@ from p2pgan.images.reading.rules import Rules
 from p2pgan.text.notes import Say
 from p2pgan.text.wording import count_text
 from p2pgan.user_code import is_own
+
+
+class NoLargeClassError(DataError):
+    """A site has enough patients in all, but not in any one class, and no others have classes."""
 
 
 def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
@@ -87,7 +92,7 @@ def reading_rules(config: RunConfig) -> Rules:
         label_column=site.label_column,
         patient_column=site.patient_column,
         needs_labels=config.uses_labels or any(asked) or not is_blind,
-        scratch=None if is_in_memory else cache.usual_store(),
+        scratch=None if is_in_memory else paths.usual_store(),
         keep_blank=site.keep_blank,
         color=site.color,
         window=site.window,
@@ -140,7 +145,7 @@ def read_sites(
 
     They are those of `folder`, if it is given. Returns them by site, and the value of `site.plan`.
     """
-    store = cache.usual_store()
+    store = paths.usual_store()
     if not (places := [folder] if folder else own_places(config)):
         return _read(config, wanted, say, folder), config.site.plan
     try:
@@ -166,7 +171,7 @@ def read_sites(
 def _read(
     config: RunConfig, wanted: ImageSpec, say: Say, folder: Path | None
 ) -> dict[str, OwnImages]:
-    store = cache.usual_store()
+    store = paths.usual_store()
     if (given := held_images(config)) is not None:
         return given.read(wanted, say)
     if path := folder or config.data:
@@ -257,3 +262,23 @@ def check_masks(config: RunConfig) -> None:
             at="model, mask_labels",
             hint="list the model's labels in `mask_labels`, or leave `-masks` out of its name",
         )
+
+
+def check_apart(config: RunConfig) -> None:
+    """Rejects `partition`, `images` and `exchange_epochs`, which need one common data set.
+
+    It is called for runs in which each node has its own images.
+    """
+    usual = RunConfig()
+    for key, hint in (
+        ("partition", "leave it out; each node trains on all of its own images"),
+        ("images", "leave it out; each node trains on all of its own images"),
+        ("exchange_epochs", "use `--exchange-every`, since epochs differ between unequal shards"),
+    ):
+        value = getattr(config, key)
+        if value != getattr(usual, key):
+            raise ConfigError(
+                message=f"cannot use `{key}={value}` when each node has its own data set",
+                at=f"--{key.replace('_', '-')}",
+                hint=hint,
+            )

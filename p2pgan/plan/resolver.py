@@ -20,7 +20,7 @@ from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import fitting_site_model, is_single, model
 from p2pgan.gan.scoring import dino, efficientnet, resnet
 from p2pgan.images.joint.family import has_critic
-from p2pgan.images.min_patients import NoLargeClassError, small_sites
+from p2pgan.images.min_patients import small_sites
 from p2pgan.images.reading.mask_survey import agreed_labels
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.plan import compatibility
@@ -38,6 +38,7 @@ from p2pgan.plan.inheritance import (
 )
 from p2pgan.plan.prepare import check_images
 from p2pgan.plan.reading import (
+    NoLargeClassError,
     can_stretch,
     check_masks,
     check_possible,

@@ -16,19 +16,20 @@ from p2pgan.config.toml import own_code
 from p2pgan.config.training import SamplesConfig
 from p2pgan.data.datasets import FOLDER, SITES, kind_of
 from p2pgan.data.examples import Examples
+from p2pgan.data.surveys import Survey, why_no_classes
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import fitting_model, fitting_site_model, is_single, model
 from p2pgan.images.reading import sources
-from p2pgan.images.reading.cache import usual_store
 from p2pgan.images.reading.own import folder_at, site_places
-from p2pgan.images.reading.plan import Place, planned, why_no_classes
-from p2pgan.images.reading.sources import Survey, class_names
+from p2pgan.images.reading.plan import Place, planned
+from p2pgan.images.reading.sources import class_names
 from p2pgan.images.reading.words import may_be_patients
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
+from p2pgan.paths import usual_store
 from p2pgan.plan.inheritance import earlier_config
 from p2pgan.plan.prepare import device_of, with_model
 from p2pgan.plan.reading import held_images, is_public, reading_rules

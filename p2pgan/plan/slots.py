@@ -13,12 +13,12 @@ from typing import Final
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.model import Model
 from p2pgan.gan.size_table import SizeTable
-from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import Slots, history_of, slots_of, with_slots
 from p2pgan.types import COORDINATOR
 
-_SLOTS: Final = range(JointGenerator.SLOTS)
+_SLOTS: Final = range(256)
+"""The slots of a `joint-` generator, which a group file deals out before it has a model."""
 
 
 def size_table_of(config: RunConfig, model: Model, overlay: Overlay) -> SizeTable:

@@ -15,8 +15,7 @@ import msgspec
 
 from p2pgan.data.datasets import Split
 from p2pgan.errors import RecordError
-from p2pgan.files import is_file, made_whole
-from p2pgan.images.reading.cache import private
+from p2pgan.files import is_file, made_whole, private
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory
 

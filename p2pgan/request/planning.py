@@ -18,11 +18,10 @@ from msgspec import structs
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, config_from, flat, keys, value_of
+from p2pgan.data.surveys import Survey
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.scoring import resnet
-from p2pgan.images.reading.fitting import reading_progress
-from p2pgan.images.reading.sources import Survey
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.group_file import is_group, listed_in
 from p2pgan.overlay.resolve import is_family
@@ -50,7 +49,7 @@ from p2pgan.request.time_limit import (
 )
 from p2pgan.results.scoring_time import fewer_scorings
 from p2pgan.text.escaping import printable, shell_word
-from p2pgan.text.notes import Say, only_warnings, unheard
+from p2pgan.text.notes import Say, only_warnings, reading_progress, unheard
 from p2pgan.types import COORDINATOR
 
 

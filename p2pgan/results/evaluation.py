@@ -11,7 +11,7 @@ import torch
 from torch import nn
 
 from p2pgan.config.training import SAMPLES_MAX
-from p2pgan.data.datasets import Dataset
+from p2pgan.data.datasets import Dataset, labels_shown
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.sampler import Sampler, masked_set, unknown_classes
 from p2pgan.gan.scoring.leaks import Estimate
@@ -27,7 +27,6 @@ from p2pgan.gan.scoring.utility import (
     trained_classifier,
     trained_segmenter,
 )
-from p2pgan.images.small_classes import labels_shown
 from p2pgan.pixels import Floats, ImagesU8, to_float, to_uint8
 from p2pgan.results.conclusion import independent_tests
 from p2pgan.seeds import EVERYONE, stream

@@ -17,8 +17,8 @@ from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.images.reading.cache import remember, remembered
 from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.paths import remember, remembered
 from p2pgan.pixels import Indices
 from p2pgan.plan.fingerprint import digest_of
 from p2pgan.plan.loaded import LoadedPlan

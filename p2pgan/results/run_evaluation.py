@@ -14,14 +14,12 @@ import torch
 
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.config.values import check
-from p2pgan.data.datasets import OWN, Dataset, Split
+from p2pgan.data.datasets import OWN, TEST_MIN, Dataset, Split
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
-from p2pgan.files import made_whole
+from p2pgan.files import made_whole, private
 from p2pgan.gan.sampler import Sampler, stretched
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.images.reading.cache import private, remembered
-from p2pgan.images.reading.sources import TEST_MIN
-from p2pgan.paths import data_dir
+from p2pgan.paths import data_dir, remembered
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import device_of

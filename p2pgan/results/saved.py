@@ -34,9 +34,9 @@ from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.images.min_patients import unlisted_classes
 from p2pgan.images.reading.briefing import without_plan
-from p2pgan.images.reading.cache import remembered
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.paths import remembered
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import model_of

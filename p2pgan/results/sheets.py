@@ -11,10 +11,9 @@ from torch import Tensor
 from p2pgan.config.image_form import VOID, Meaning
 from p2pgan.data.sheets import overlaid
 from p2pgan.errors import RecordError
-from p2pgan.files import made_whole, write_atomic
+from p2pgan.files import made_whole, private, write_atomic
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.sampler import Sampler, separated, stretched, unknown_classes, with_masks
-from p2pgan.images.reading.cache import private
 from p2pgan.pixels import Floats, to_float
 from p2pgan.plan.images import site_names
 from p2pgan.plan.loaded import LoadedPlan

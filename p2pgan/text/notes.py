@@ -5,9 +5,12 @@ import logging
 import sys
 import traceback
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import lru_cache
 from pathlib import Path
+from typing import Final
 
 from p2pgan.text.escaping import printable
 
@@ -43,3 +46,19 @@ Say = Callable[[str], None]
 
 def unheard(line: str) -> None:
     """Discards a line for the user."""
+
+
+PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
+
+
+@contextmanager
+def reading_progress(say: Say) -> Iterator[None]:
+    """Within the `with` block, sends the progress messages of image reading to `say`.
+
+    Warnings and other messages are not redirected.
+    """
+    token = PROGRESS.set(say)
+    try:
+        yield
+    finally:
+        PROGRESS.reset(token)

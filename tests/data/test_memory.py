@@ -5,9 +5,9 @@ import sys
 import pytest
 from torch.utils.data import DataLoader
 
+from p2pgan.data.arrays import ArrayPart
 from p2pgan.data.memory import Stream, held, hold
 from p2pgan.errors import DataError
-from p2pgan.images.reading.arrays import ArrayPart
 from p2pgan.images.reading.held_out import ImageSpec
 from tests.api.given import pixels
 

@@ -13,11 +13,10 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import told_settings
 from p2pgan.daemon.start.node_options import NodeOptions, Role
 from p2pgan.daemon.start.node_plan import plan_node
-from p2pgan.data.datasets import Dataset
+from p2pgan.data.datasets import Dataset, labels_shown
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.images.example_sites import drawn_shapes
 from p2pgan.images.min_patients import census_of, protected
-from p2pgan.images.small_classes import labels_shown
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.generate import generate
 from p2pgan.plan.defaults import with_settings

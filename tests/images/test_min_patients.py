@@ -12,13 +12,10 @@ from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError, P2PGanError
 from p2pgan.images.checking import checked, report_lines
-from p2pgan.images.min_patients import (
-    NoLargeClassError,
-    protected,
-    trained_classes,
-)
+from p2pgan.images.min_patients import protected, trained_classes
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
+from p2pgan.plan.reading import NoLargeClassError
 from p2pgan.request.planning import Daemon, Request, choose_settings
 from p2pgan.request.sources import Sources
 from tests.docs import terminal

@@ -29,7 +29,7 @@ QUICK = "--model mlp-digits -i 2 --set score.scorer=random --set score.samples=8
 @pytest.fixture(autouse=True)
 def sites(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("p2pgan.images.reading.cache.usual_store", lambda: tmp_path / "store")
+    monkeypatch.setattr("p2pgan.paths.usual_store", lambda: tmp_path / "store")
     for seed, site in enumerate(("north", "south")):
         add(site, range(30), seed)
 

@@ -14,7 +14,7 @@ import torch
 
 import p2pgan
 from p2pgan.errors import ConfigError, DataError
-from p2pgan.images.reading.cache import remember
+from p2pgan.paths import remember
 from p2pgan.record.rundir import to_json
 from p2pgan.results import run_evaluation as evaluation
 from p2pgan.results.generators import Choice

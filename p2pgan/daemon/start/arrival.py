@@ -24,10 +24,9 @@ from p2pgan.daemon.start.protection import (
     has_account,
     write_account,
 )
+from p2pgan.data.surveys import Survey
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError, TransportError
 from p2pgan.files import write_atomic
-from p2pgan.images.reading.cache import remembered
-from p2pgan.images.reading.sources import Survey
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import (
@@ -38,6 +37,7 @@ from p2pgan.overlay.group_file import (
     is_group,
     listed_in,
 )
+from p2pgan.paths import remembered
 from p2pgan.plan.inheritance import OF_PATIENTS, StartFile, earlier_config, earlier_iterations
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import stored_config

@@ -15,10 +15,10 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, config_from, flat
 from p2pgan.daemon.network.keys import KEYS_FOLDER
 from p2pgan.data.datasets import DATASETS, OWN
+from p2pgan.data.surveys import Survey
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import model
-from p2pgan.images.reading.sources import Survey
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay

@@ -49,14 +49,13 @@ from p2pgan.data.memory import is_held
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import entries_of
 from p2pgan.gan.models import model
-from p2pgan.images.reading.cache import remember, remembered
 from p2pgan.node import roles
 from p2pgan.node.machine_inputs import neighbors_of
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import composed
 from p2pgan.overlay.group_file import dials_out, is_group, listed_in, settings_in
 from p2pgan.overlay.resolve import file_of, is_family
-from p2pgan.paths import data_dir
+from p2pgan.paths import data_dir, remember, remembered
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.inheritance import COMMON_KEYS
 from p2pgan.plan.loaded import LoadedPlan

@@ -27,15 +27,12 @@ from p2pgan.daemon.start.group import terms_of
 from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.startup import key_folder
 from p2pgan.data.datasets import OWN
+from p2pgan.data.surveys import CLASSES_MAX, Survey, is_color_run
 from p2pgan.errors import ConfigError, DataError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.gan.models import BUILT_IN, fitting_site_model, model, task_of
 from p2pgan.gan.scoring import resnet
 from p2pgan.images.min_patients import small_sites, trained_classes
-from p2pgan.images.reading.fitting import reading_progress
 from p2pgan.images.reading.mask_survey import shortened
-from p2pgan.images.reading.plan import CLASSES_MAX
-from p2pgan.images.reading.sources import Survey
-from p2pgan.images.reading.survey import is_color_run
 from p2pgan.mixing.averaging import rounded_up
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import listed_in
@@ -55,7 +52,7 @@ from p2pgan.protocol.messages import MAX_LISTED, MAX_MASK_MARKS, Findings, SiteI
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.escaping import printable, shell_word
-from p2pgan.text.notes import Say, unheard
+from p2pgan.text.notes import Say, reading_progress, unheard
 from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own

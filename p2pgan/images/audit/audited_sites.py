@@ -33,8 +33,8 @@ from p2pgan.images.joint.family import JointFamily
 from p2pgan.images.joint.masks import segmented, with_masks
 from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.images.joint.site_table import SiteTable
-from p2pgan.images.reading.cache import remembered
 from p2pgan.images.small_classes import patients_by_class
+from p2pgan.paths import remembered
 from p2pgan.pixels import ImagesU8, to_float
 from p2pgan.plan.images import site_names
 from p2pgan.plan.loaded import LoadedPlan

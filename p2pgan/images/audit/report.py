@@ -20,7 +20,7 @@ from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import P2PGanError, RecordError
-from p2pgan.files import made_whole, write_atomic
+from p2pgan.files import made_whole, private, write_atomic
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, stretched
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate, FoundCopies
 from p2pgan.gan.scoring.scorer import load_scorer
@@ -42,7 +42,6 @@ from p2pgan.images.audit.measures import (
     missed_text,
 )
 from p2pgan.images.joint.family import has_critic
-from p2pgan.images.reading.cache import private
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
 from p2pgan.paths import data_dir
 from p2pgan.pixels import ImagesU8, to_float, to_uint8

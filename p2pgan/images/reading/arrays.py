@@ -5,8 +5,6 @@ Arrays are recognized by their customary names: `images` and `labels`, `x_train`
 """
 
 import re
-import zipfile
-import zlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -17,15 +15,13 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.config.image_form import ReadingPlan, Window
-from p2pgan.data.archive import refuse_pointer_file
+from p2pgan.data.arrays import ArrayPart, arrays_of
 from p2pgan.errors import DataError
 from p2pgan.images.reading import levels as _levels
 from p2pgan.images.reading.levels import WHITES
 from p2pgan.images.reading.rules import ChoiceError, Rules, room_for
 from p2pgan.images.reading.tree import TESTS, TRAINING
 from p2pgan.pixels import ImagesU8
-
-SUFFIXES: Final = (".npy", ".npz")
 
 IMAGES: Final = ("", "data", "image", "images", "img", "imgs", "x")
 LABELS: Final = ("label", "labels", "target", "targets", "y")
@@ -53,30 +49,6 @@ CHANNELS: Final = (1, 3, 4)
 
 _AT_ONCE: Final = 1 << 24
 """The number of values that are converted to bytes at a time."""
-
-
-@dataclass(frozen=True, eq=False)
-class ArrayPart:
-    """The images of one split (training or test), with their labels and patient groups."""
-
-    images: ImagesU8
-    """`[M, C, H, W]`, C one of `CHANNELS`."""
-    labels: Sequence[str]
-    """The class name of each image; empty without classes."""
-    groups: Sequence[str] = ()
-    """The group of each image, such as its patient; empty without groups."""
-    is_test: bool | None = None
-    """`None` if the file defines no split."""
-    notes: Sequence[str] = ()
-    """Warnings about the file."""
-    source: npt.NDArray[Any] | None = None
-    """The values behind `images`, if they had to be scaled. A run scales them by its plan."""
-    levels: Sequence[_levels.Levels] = ()
-    """The measure of each image in `source`."""
-    masks: npt.NDArray[Any] | None = None
-    """The images' masks as they were given; only a run with masks looks at them."""
-    needs_masks: bool = False
-    """Whether a program gave `masks` in the place of labels, which no other run may ignore."""
 
 
 @dataclass(frozen=True)
@@ -236,40 +208,6 @@ def scaled_by_plan(rules: Rules, part: ArrayPart) -> tuple[ImagesU8, list[tuple[
         pixels[place], keys = _levels.shown(rules, source[place], levels)
         notes.append(keys)
     return pixels, notes
-
-
-def arrays_of(path: Path, *, is_mapped: bool = False) -> dict[str, npt.NDArray[Any]]:
-    """Reads all arrays of a file by name, without unpickling."""
-    refuse_pointer_file(path)
-    try:
-        if path.suffix.lower() == ".npy":
-            if is_mapped:
-                return {"images": np.asarray(np.lib.format.open_memmap(path, mode="c"))}
-            with path.open("rb") as file:
-                return {"images": np.lib.format.read_array(file, allow_pickle=False)}
-        arrays = {}
-        with zipfile.ZipFile(path) as archive:
-            for name in archive.namelist():
-                if name.endswith(".npy"):
-                    with archive.open(name) as member:
-                        array = np.lib.format.read_array(member, allow_pickle=False)
-                    arrays[name.removesuffix(".npy")] = array
-        return arrays
-    except (
-        OSError,
-        MemoryError,
-        EOFError,
-        ValueError,
-        RuntimeError,
-        zlib.error,
-        zipfile.BadZipFile,
-    ) as error:
-        reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
-        raise DataError(
-            message="cannot read the file as NumPy arrays (pickled objects are not allowed): "
-            f"{reason.splitlines()[0] if reason else type(error).__name__}",
-            at=str(path),
-        ) from None
 
 
 def channels_first(array: npt.NDArray[Any], at: str) -> npt.NDArray[Any]:

@@ -8,21 +8,17 @@ from typing import Final
 import numpy as np
 
 from p2pgan.config.image_form import ANY, PLANES, REST, VOID, Meaning, values_of
+from p2pgan.data.datasets import labels_shown
 from p2pgan.data.sheets import COLORS, own_colors
+from p2pgan.data.surveys import why_no_classes
 from p2pgan.images.reading.burned_in import MAY_SHOW_NAME
 from p2pgan.images.reading.mask_survey import ABSENT, SOFT, names_of
 from p2pgan.images.reading.own import OwnImages
-from p2pgan.images.reading.plan import Reading, misfits, pixel_lines, why_no_classes
+from p2pgan.images.reading.plan import Reading, misfits, pixel_lines
 from p2pgan.images.reading.rules import ChoiceError, Rules
 from p2pgan.images.reading.sequences import mixed_sequences
 from p2pgan.images.reading.words import is_id
-from p2pgan.images.small_classes import (
-    at_site,
-    classes_text,
-    labels_shown,
-    patients_text,
-    small_classes,
-)
+from p2pgan.images.small_classes import at_site, classes_text, patients_text, small_classes
 from p2pgan.text.wording import names_text
 
 HEADING: Final = "the images are read by this plan (the settings in parentheses change it):"

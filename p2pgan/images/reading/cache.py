@@ -1,4 +1,4 @@
-"""Keeps resized images, and the paths of nodes' images, in a store that only its owner can read.
+"""Keeps resized images in a store that only its owner can read.
 
 A cache file holds the images, then an entry per source file, then a digest of the entries. An image
 that fails its own digest is decoded again.
@@ -18,11 +18,10 @@ from typing import IO, Final
 
 import msgspec
 import numpy as np
-from platformdirs import user_cache_path
 
 from p2pgan.data.archive import archive_of
 from p2pgan.errors import DataError
-from p2pgan.files import keep_secret, made_whole
+from p2pgan.files import keep_secret, made_whole, private
 from p2pgan.images.reading.decode import DIGEST_BYTES
 from p2pgan.images.reading.rules import Rules
 from p2pgan.pixels import ImagesU8
@@ -203,14 +202,6 @@ def load[Record](path: Path | None, kind: type[Record]) -> Record | None:
     return None
 
 
-def private(path: Path) -> IO[bytes]:
-    """Creates a file that only its owner can read, and opens it for writing."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with suppress(OSError):  # Windows ignores the mode, and some file systems have no permissions
-        keep_secret(path)
-    return os.fdopen(descriptor, "wb")
-
-
 def private_folder(store: Path, path: Path) -> Path:
     """Creates and returns the cache folder for the images at `path`, inside the folder `store`.
 
@@ -276,35 +267,3 @@ def shape_name(rules: Rules, shape: tuple[int, int, int], masks: str = "") -> st
     if masks:
         name += f"-masks-{hashlib.sha256(masks.encode()).hexdigest()[:8]}"
     return f"{name}-{rules.decoding}{SUFFIX}"
-
-
-def usual_store() -> Path:
-    """Returns the default folder for cached images, inside the user's cache directory."""
-    return user_cache_path("p2pgan", appauthor=False) / "own"
-
-
-def remember(run: Path, node: str, data: str) -> None:
-    """Saves `data`, the path of a node's images, so that the run can be resumed without it.
-
-    The path is private, so it goes into the user's cache instead of the run directory `run`.
-
-    Raises:
-        DataError: if the path cannot be saved.
-    """
-    note = _note(run, node)
-    with suppress(OSError):  # `made_whole` says why
-        note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with made_whole(note, DataError) as part, private(part) as file:
-        file.write(os.fsencode(Path(data).expanduser().absolute()))
-
-
-def remembered(run: Path, node: str) -> str | None:
-    """Returns the path that `remember` stored on this machine, if any."""
-    with suppress(OSError):
-        return os.fsdecode(_note(run, node).read_bytes())
-    return None
-
-
-def _note(run: Path, node: str) -> Path:
-    name = hashlib.blake2b(repr((str(run.resolve()), node)).encode(), digest_size=16).hexdigest()
-    return usual_store() / "runs" / name

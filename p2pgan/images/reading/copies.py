@@ -11,10 +11,10 @@ from typing import Final
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.data.datasets import TEST_MIN
 from p2pgan.images.reading.cache import digest_of
 from p2pgan.images.reading.fitting import FittedImages
 from p2pgan.images.reading.rules import ChoiceError
-from p2pgan.images.reading.sources import TEST_MIN
 from p2pgan.images.reading.tree import as_text
 from p2pgan.images.reading.words import common_folders, side_of
 from p2pgan.pixels import ImagesU8

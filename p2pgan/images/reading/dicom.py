@@ -20,7 +20,7 @@ from typing import IO, TYPE_CHECKING, Any, Final
 
 import numpy as np
 
-from p2pgan.config.image_form import PLANES, Window, window_of
+from p2pgan.config.image_form import PLANES, Levels, Window, window_of
 from p2pgan.images.reading import levels as _levels
 from p2pgan.images.reading.levels import (
     Frame,
@@ -347,21 +347,19 @@ def _deep_frame(rules: Rules, stored: Values, values: Values, tags: Dataset, num
     keeps_window = not is_ct and window_of(rules.window) is None
     if keeps_window and (shown := _windowed(values, display)) is not None:
         is_curved = display.get("VOILUTSequence") or display.get("VOILUTFunction") == "SIGMOID"
-        levels = _levels.Levels(
-            "windowed", 0, 1, declared=None if is_curved else _declared(display)
-        )
+        levels = Levels("windowed", 0, 1, declared=None if is_curved else _declared(display))
         return leveled_frame(rules, shown, levels, is_negative=is_negative)
     if (padding := _value(tags, "PixelPaddingValue")) is not None:
         is_padding = stored == np.array(padding).astype(stored.dtype)
         if not is_padding.all():
             values = np.where(is_padding, values[~is_padding].min(), values)
     if is_ct:
-        levels = _levels.Levels("ct", 0, 0, declared=_declared(display))
+        levels = Levels("ct", 0, 0, declared=_declared(display))
     else:
         is_whole = bool((values == np.rint(values)).all()) and stored.dtype.kind != "f"
         levels = _levels.measured(values, is_float=not is_whole)
         if tags.get("Modality") not in (None, "", "CT", "OT"):
-            levels = _levels.Levels("integers" if is_whole else "floats", levels.low, levels.high)
+            levels = Levels("integers" if is_whole else "floats", levels.low, levels.high)
     return leveled_frame(rules, values, levels, is_negative=is_negative)
 
 

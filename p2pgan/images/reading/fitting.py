@@ -5,9 +5,8 @@ Threads suffice, since Pillow releases the GIL.
 
 import math
 from collections import Counter
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -19,15 +18,16 @@ from PIL import Image
 
 from p2pgan.config.image_form import PLANES, ratio_of
 from p2pgan.data.archive import Files, files_in
+from p2pgan.data.arrays import ArrayPart
 from p2pgan.errors import DataError
 from p2pgan.images.reading import dicom
-from p2pgan.images.reading.arrays import ArrayPart, scaled_by_plan
+from p2pgan.images.reading.arrays import scaled_by_plan
 from p2pgan.images.reading.cache import Cache, FileEntry, PageEntry, digest_of, write_cache
 from p2pgan.images.reading.decode import Geometry, byte_page, load_formats, read_image
 from p2pgan.images.reading.levels import BLANK
 from p2pgan.images.reading.mask_fitting import MaskReader
 from p2pgan.images.reading.mask_pixels import Values
-from p2pgan.images.reading.rules import PROGRESS, Rules, room_for, with_progress
+from p2pgan.images.reading.rules import Rules, room_for, with_progress
 from p2pgan.images.reading.sequences import Sequences
 from p2pgan.images.reading.tree import ImageEntry, ImageTree
 from p2pgan.pixels import ImagesU8
@@ -194,19 +194,6 @@ def _plane_warnings(rules: Rules, slices: Mapping[str, int]) -> list[str]:
     if rules.plan and rules.plan.plane and rules.plan.plane not in slices:
         return [f"warning: the slices are {counts}, but the run's are {rules.plan.plane}"]
     return []
-
-
-@contextmanager
-def reading_progress(say: Say) -> Iterator[None]:
-    """Within the `with` block, sends the progress messages of image reading to `say`.
-
-    Warnings and other messages are not redirected.
-    """
-    token = PROGRESS.set(say)
-    try:
-        yield
-    finally:
-        PROGRESS.reset(token)
 
 
 def fitted(

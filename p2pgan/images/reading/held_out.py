@@ -15,14 +15,12 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.data.datasets import PER_IMAGE, Dataset, Split
+from p2pgan.data.datasets import PER_IMAGE, TEST_MIN, Dataset, Split, labels_shown
 from p2pgan.errors import DataError
 from p2pgan.images.reading.cache import load, save
 from p2pgan.images.reading.copies import with_near_copies
 from p2pgan.images.reading.fitting import FittedImages
 from p2pgan.images.reading.rules import Rules
-from p2pgan.images.reading.sources import TEST_MIN
-from p2pgan.images.small_classes import labels_shown
 from p2pgan.text.notes import Say
 
 MARKED: Final = "as the data mark them"

@@ -10,13 +10,13 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, Any, Final
 
 import numpy as np
 import numpy.typing as npt
 from PIL import Image, ImageOps
 
-from p2pgan.config.image_form import CT_WINDOWS, Window, window_of
+from p2pgan.config.image_form import CT_WINDOWS, Levels, Window, window_of
 from p2pgan.errors import DataError
 from p2pgan.images.reading.rules import Rules
 from p2pgan.pixels import ImagesU8
@@ -54,24 +54,6 @@ _NARROW_SHARE: Final = 0.2
 
 _GAP: Final = 8
 """Images whose values are this many times larger than those of others have another scale."""
-
-
-class Levels(NamedTuple):
-    """What an image's header and pixels say about its gray levels."""
-
-    kind: str
-    """`ct`, `integers` or `floats`; or `volume` or `windowed`, which have windows of their own."""
-    low: float
-    high: float
-    """Its lowest and highest values, apart from stray pixels."""
-    may_be_ct: bool = False
-    """Whether it could be a part of a CT scan that shows no air."""
-    offset: int = 0
-    """What to subtract to get Hounsfield units."""
-    declared: Window | None = None
-    """The window that a CT file names, or the linear one by which a file is `windowed`."""
-    is_negative: bool = False
-    """Whether its lowest values are white."""
 
 
 def measured(values: Values, *, is_float: bool | None = None) -> Levels:

@@ -13,14 +13,14 @@ from typing import Final
 import numpy as np
 
 from p2pgan.data.archive import archive_of, archive_stem
+from p2pgan.data.arrays import SUFFIXES as ARRAYS
+from p2pgan.data.arrays import ArrayPart
 from p2pgan.data.benchmarks.read import MissingDataError
-from p2pgan.data.datasets import OWN, Dataset, Split, restored
+from p2pgan.data.datasets import OWN, TEST_MIN, Dataset, Split, restored
 from p2pgan.data.examples import Examples, digests, read_examples
 from p2pgan.errors import DataError
 from p2pgan.files import natural
 from p2pgan.images.reading import mask_survey, patients
-from p2pgan.images.reading.arrays import SUFFIXES as ARRAYS
-from p2pgan.images.reading.arrays import ArrayPart
 from p2pgan.images.reading.burned_in import without_text
 from p2pgan.images.reading.cache import forget_withdrawn, note_source, shape_name
 from p2pgan.images.reading.copies import COPIES, copied_tests, with_copies_joined
@@ -48,7 +48,6 @@ from p2pgan.images.reading.plan import Place, planned
 from p2pgan.images.reading.sequences import Sequences, channel_names, sequences_of
 from p2pgan.images.reading.sources import (
     IMAGES_MIN,
-    TEST_MIN,
     Arrays,
     are_ids,
     array_masks,

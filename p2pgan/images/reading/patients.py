@@ -7,12 +7,12 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from p2pgan.data.datasets import TEST_MIN
 from p2pgan.errors import DataError
 from p2pgan.images.reading.columns import OF_A_PATIENT
 from p2pgan.images.reading.fitting import FittedImages
 from p2pgan.images.reading.rules import ChoiceError, Rules
 from p2pgan.images.reading.sequences import sequence_in
-from p2pgan.images.reading.sources import TEST_MIN
 from p2pgan.images.reading.tree import ImageEntry, plain
 from p2pgan.images.reading.words import (
     SYNSET,

@@ -5,10 +5,9 @@ run derives no window or plane, because they would let one image change the othe
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
@@ -17,27 +16,24 @@ from p2pgan.config.image_form import (
     PLANES,
     RATIO_MAX,
     SQUARE,
+    Levels,
     ReadingPlan,
     Window,
     ratio_of,
     sample_size,
     window_of,
 )
+from p2pgan.data.arrays import ArrayPart
 from p2pgan.errors import DataError
 from p2pgan.images.reading import levels as _levels
-from p2pgan.images.reading.arrays import ArrayPart
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.sources import Arrays, findings_of, images_at
 from p2pgan.images.reading.survey import FEW_SHARE, Findings
 from p2pgan.images.reading.units import units_misfits
-from p2pgan.text.wording import count_text, names_text
+from p2pgan.text.wording import count_text
 
 Place = Path | Sequence[ArrayPart]
 
-CLASSES_MAX: Final = 50
-CLASS_IMAGES_MIN: Final = 20
-"""Limits for using classes unasked. More subfolders, or smaller ones on average, are more likely
-patients or days."""
 
 _CT_SHIFT: Final = 1024
 """What is often added to Hounsfield units, so that air is 0."""
@@ -114,27 +110,6 @@ def _derived(rules: Rules, found: Findings, at: str) -> ReadingPlan:
     elif rules.axis == "auto" and found.slice_planes:
         plane = max(reversed(PLANES), key=found.slice_planes.__getitem__)
     return ReadingPlan(windows, plane)
-
-
-def why_no_classes(sites: Mapping[str, Counter[str]]) -> str:
-    """Returns why a run does not use these sites' classes unasked, or "" if it does.
-
-    It is enough that the best sites' classes are large, whatever the others add.
-    """
-    labels = sum(sites.values(), Counter[str]())
-    if not labels:
-        return "the images have no usable labels"
-    if bare := [name for name, own in sites.items() if not own]:
-        return f"the images of {names_text(bare, 3)} have no labels"
-    if len(labels) == 1:
-        return "there is only one"
-    if len(labels) > CLASSES_MAX:
-        return f"there are more than {CLASSES_MAX}"
-    best = sorted(sites.values(), key=lambda own: own.total() / len(own), reverse=True)
-    judged = [own for own in (*best, *accumulate(best)) if len(own) > 1]
-    if all(own.total() < CLASS_IMAGES_MIN * len(own) for own in judged):
-        return f"they have fewer than {CLASS_IMAGES_MIN} images on average"
-    return ""
 
 
 def pixel_lines(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
@@ -315,7 +290,7 @@ def _float_misfits(reading: Reading) -> list[str]:
     return [line]
 
 
-def _is_outside(levels: _levels.Levels, window: Window) -> bool:
+def _is_outside(levels: Levels, window: Window) -> bool:
     return levels.low >= window.white or levels.high <= window.black
 
 

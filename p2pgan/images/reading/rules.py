@@ -9,7 +9,6 @@ import tempfile
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -19,7 +18,7 @@ from p2pgan.config.image_form import Meaning, ReadingPlan
 from p2pgan.errors import DataError
 from p2pgan.pixels import ImagesU8
 from p2pgan.system.limits import free_memory
-from p2pgan.text.notes import Say, unheard
+from p2pgan.text.notes import PROGRESS, Say, unheard
 from p2pgan.text.wording import bytes_text
 
 _IN_MEMORY_BYTES: Final = 1 << 27
@@ -139,9 +138,6 @@ def room_for(shape: tuple[int, ...], folder: Path | None = None) -> ImagesU8:
 
 PROGRESS_S: Final = 10.0
 """Interval between progress lines."""
-
-
-PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
 
 
 def with_progress[Item](

@@ -5,16 +5,17 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import NamedTuple
 
-from p2pgan.config.image_form import SQUARE
+from p2pgan.data.arrays import SUFFIXES as ARRAYS
+from p2pgan.data.arrays import ArrayPart
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
+from p2pgan.data.datasets import TEST_MIN
+from p2pgan.data.surveys import Survey
 from p2pgan.errors import DataError
 from p2pgan.images.reading import mask_survey
 from p2pgan.images.reading import survey as _survey
-from p2pgan.images.reading.arrays import SUFFIXES as ARRAYS
-from p2pgan.images.reading.arrays import ArrayPart, read_arrays
+from p2pgan.images.reading.arrays import read_arrays
 from p2pgan.images.reading.cache import private_folder
 from p2pgan.images.reading.labels import with_tables
 from p2pgan.images.reading.layout import (
@@ -163,9 +164,6 @@ def spellings_of(labels: set[str], agreed: Sequence[str], at: str) -> dict[str, 
     return {label: names[plain(label)] for label in labels}
 
 
-TEST_MIN = 2
-"""Fewest test images: FID needs a covariance."""
-
 IMAGES_MIN = 2 * TEST_MIN
 
 
@@ -291,25 +289,6 @@ def kept_folder(store: Path | None, path: Path, say: Say) -> Path | None:
     except DataError as error:
         say(f"nothing is cached for the next start: {error}")
         return None
-
-
-class Survey(NamedTuple):
-    """The typical shape and the class counts of some images."""
-
-    shape: tuple[int, int, int]
-    """The median `(C, H, W)`, with the channels that a model needs for them."""
-    labels: Counter[str]
-    """Images by class; empty without classes."""
-    images: int = 0
-    aspect: str = SQUARE
-    units: str | None = None
-    """The values of `site.aspect` and `site.units` that suit them."""
-    color_share: float = 0.0
-    mask_marks: frozenset[str] = frozenset()
-    """What their masks hold, as the marks of `mask_survey.py`."""
-
-    def _in_form_of(self, other: Survey) -> Survey:
-        return self._replace(shape=other.shape, aspect=other.aspect, units=other.units)
 
 
 def survey_sites(rules: Rules, places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:

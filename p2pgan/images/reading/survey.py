@@ -20,11 +20,12 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image
 
-from p2pgan.config.image_form import PLANES, aspect_text
+from p2pgan.config.image_form import PLANES, Levels, aspect_text
 from p2pgan.data.archive import Files, files_in
+from p2pgan.data.arrays import ArrayPart
+from p2pgan.data.surveys import FEW_COLORED, is_color_run
 from p2pgan.errors import DataError
 from p2pgan.images.reading import dicom
-from p2pgan.images.reading.arrays import ArrayPart
 from p2pgan.images.reading.cache import load, save
 from p2pgan.images.reading.decode import (
     DEEP_MODES,
@@ -39,15 +40,12 @@ from p2pgan.images.reading.decode import (
     tag,
 )
 from p2pgan.images.reading.fitting import CORES
-from p2pgan.images.reading.levels import Frame, Levels
+from p2pgan.images.reading.levels import Frame
 from p2pgan.images.reading.rules import Rules, with_progress
 from p2pgan.images.reading.tree import ImageEntry, ImageTree
 from p2pgan.images.reading.units import common_units
 from p2pgan.pixels import ImagesU8
 from p2pgan.seeds import EVERYONE, stream
-
-FEW_COLORED: Final = 0.125
-"""Color in at most this share of all files does not make a color run, which would tint the rest."""
 
 _THUMBNAIL: Final = 64
 
@@ -85,12 +83,6 @@ def _has_solid_patch(mask_HW: npt.NDArray[np.bool_]) -> bool:
         mask_HW = mask_HW[1:] & mask_HW[:-1]
         mask_HW = mask_HW[:, 1:] & mask_HW[:, :-1]
     return bool(mask_HW.any())
-
-
-def is_color_run(sites: Sequence[tuple[int, float]]) -> bool:
-    """Returns whether sites, each with its number of files and their share in color, need color."""
-    colored, total = sum(count * share for count, share in sites), sum(n for n, _ in sites)
-    return colored > FEW_COLORED * total or any(share > 0.5 for _, share in sites)
 
 
 FEW_SHARE: Final = 0.05

@@ -8,10 +8,10 @@ from typing import Final
 import numpy as np
 from PIL import Image
 
-from p2pgan.config.image_form import ReadingPlan, Units, units_of, window_of
+from p2pgan.config.image_form import Levels, ReadingPlan, Units, units_of, window_of
 from p2pgan.images.reading import levels as _levels
 from p2pgan.images.reading import tiff
-from p2pgan.images.reading.levels import Levels, Values
+from p2pgan.images.reading.levels import Values
 from p2pgan.images.reading.rules import Rules
 from p2pgan.text.escaping import shell_word
 

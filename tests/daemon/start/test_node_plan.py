@@ -85,9 +85,7 @@ def test_the_only_node_of_a_directory_goes_on_without_its_id():
 
 @pytest.mark.slow
 def test_a_node_starts_without_a_cache_folder(monkeypatch, capsys):
-    monkeypatch.setattr(
-        "p2pgan.images.reading.cache.user_cache_path", lambda *_, **__: Path("two.json")
-    )
+    monkeypatch.setattr("p2pgan.paths.user_cache_path", lambda *_, **__: Path("two.json"))
     planned(data="scans")
     assert "will need `--data`" in capsys.readouterr().err
 

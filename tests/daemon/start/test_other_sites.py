@@ -14,11 +14,11 @@ from p2pgan.daemon.start.other_sites import (
     _surveys,
     check_classes,
 )
+from p2pgan.data.surveys import Survey
 from p2pgan.errors import ConfigError
-from p2pgan.images.min_patients import NoLargeClassError
-from p2pgan.images.reading.sources import Survey
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
+from p2pgan.plan.reading import NoLargeClassError
 from p2pgan.plan.situation import surveys_of
 from p2pgan.protocol.links.meeting import Meeting
 from p2pgan.protocol.messages import SiteImages

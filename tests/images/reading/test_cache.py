@@ -28,6 +28,7 @@ from p2pgan.images.reading.held_out import ImageSpec
 from p2pgan.images.reading.own import read_own
 from p2pgan.images.reading.rules import Rules
 from p2pgan.plan.images import shared_images
+from p2pgan.text.notes import reading_progress
 
 
 @pytest.fixture
@@ -153,7 +154,7 @@ def test_a_full_disk_is_no_reason_to_stop(photos, monkeypatch):
 def test_the_nodes_of_a_machine_decode_a_shared_folder_once(photos, decoded, monkeypatch):
     monkeypatch.setattr("p2pgan.images.reading.rules.PROGRESS_S", 0)
     config, lines = RunConfig(dataset=f"folder:{photos}"), []
-    with fitting.reading_progress(lines.append):
+    with reading_progress(lines.append):
         first, second = (shared_images(config, (3, 8, 8), photos).dataset for _ in range(2))
     assert np.array_equal(first.images, second.images)
     assert len(decoded) == 30

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from p2pgan.data.arrays import ArrayPart
 from p2pgan.images.reading import fitting
-from p2pgan.images.reading.arrays import ArrayPart
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.tree import ImageEntry
 

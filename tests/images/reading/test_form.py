@@ -31,7 +31,7 @@ from tools.defaults import best_settings
 
 @pytest.fixture(autouse=True)
 def store(tmp_path, monkeypatch):
-    monkeypatch.setattr("p2pgan.images.reading.cache.usual_store", lambda: tmp_path / "store")
+    monkeypatch.setattr("p2pgan.paths.usual_store", lambda: tmp_path / "store")
 
 
 @pytest.fixture

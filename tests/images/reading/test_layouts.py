@@ -30,7 +30,7 @@ from tests.images.reading.layouts import (
 
 @pytest.fixture(autouse=True)
 def root(tmp_path, monkeypatch):
-    monkeypatch.setattr("p2pgan.images.reading.cache.usual_store", lambda: tmp_path / "store")
+    monkeypatch.setattr("p2pgan.paths.usual_store", lambda: tmp_path / "store")
     monkeypatch.chdir(tmp_path)
     return tmp_path / "site"
 

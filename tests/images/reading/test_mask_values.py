@@ -25,7 +25,7 @@ from tests.images.reading.masks import COLORS, blurred, drawn, paletted, read, s
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("p2pgan.images.reading.cache.usual_store", lambda: tmp_path / "store")
+    monkeypatch.setattr("p2pgan.paths.usual_store", lambda: tmp_path / "store")
 
 
 def numbered(values, side=None, **meaning):

@@ -5,8 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pgan.config.image_form import ReadingPlan, Window
-from p2pgan.images.reading.levels import Levels
+from p2pgan.config.image_form import Levels, ReadingPlan, Window
 from p2pgan.images.reading.plan import Reading, misfits, pixel_lines
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.survey import Findings

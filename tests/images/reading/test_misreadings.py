@@ -21,7 +21,7 @@ GRAY, COLOR = (1, 32, 32), (3, 16, 16)
 
 @pytest.fixture(autouse=True)
 def no_cache(monkeypatch):
-    monkeypatch.setattr("p2pgan.images.reading.cache.usual_store", lambda: None)
+    monkeypatch.setattr("p2pgan.paths.usual_store", lambda: None)
 
 
 def read(path, shape=GRAY, conditional=False, **site):

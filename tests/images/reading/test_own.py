@@ -11,10 +11,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from PIL import Image
 
+from p2pgan.data.datasets import TEST_MIN
 from p2pgan.errors import DataError
 from p2pgan.images.reading.held_out import ImageOrigin, ImageSpec, chosen_for_tests
 from p2pgan.images.reading.own import read_folders, read_own
-from p2pgan.images.reading.sources import TEST_MIN
 from p2pgan.images.reading.tree import images_below
 
 WANTED = ImageSpec(shape=(1, 8, 8))

@@ -39,7 +39,7 @@ PRIVATE = {"privacy.epsilon": 1.0}
 
 @pytest.fixture(autouse=True)
 def store(tmp_path, monkeypatch):
-    monkeypatch.setattr("p2pgan.images.reading.cache.usual_store", lambda: tmp_path / "store")
+    monkeypatch.setattr("p2pgan.paths.usual_store", lambda: tmp_path / "store")
     monkeypatch.chdir(tmp_path)
 
 

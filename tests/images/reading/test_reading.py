@@ -31,7 +31,7 @@ CONDITIONAL = {"train": {"conditional": True}}
 
 @pytest.fixture(autouse=True)
 def scans(tmp_path, monkeypatch):
-    monkeypatch.setattr("p2pgan.images.reading.cache.usual_store", lambda: tmp_path / "store")
+    monkeypatch.setattr("p2pgan.paths.usual_store", lambda: tmp_path / "store")
     (tmp_path / "scans").mkdir()
     return tmp_path / "scans"
 

@@ -6,8 +6,7 @@ import numpy as np
 import pytest
 import tifffile
 
-from p2pgan.config.image_form import Units
-from p2pgan.images.reading.levels import Levels
+from p2pgan.config.image_form import Levels, Units
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.units import common_units, encoded, in_units
 
