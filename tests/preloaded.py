@@ -12,6 +12,8 @@ MODULES = (
     "p2pgan.views.terminal.overview",
     "p2pgan.results.saved",
     "p2pgan.daemon.start.node_plan",
+    "p2pgan.images.loading",
+    "p2pgan.images.surveying",
     "p2pgan.node.tape",
     "scipy.sparse.csgraph",
     "tests.daemon.forked",

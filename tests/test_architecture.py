@@ -87,7 +87,7 @@ PARAMETERS_MAX = 6
 FAMILIES = {"joint": ("images/joint/",), "mixture": ("images/mixture/",)}
 """Where each family of models is at home."""
 
-FAMILY_INTERFACE = ("gan/family.py", "gan/size_table.py", "images/building.py")
+FAMILY_INTERFACE = ("gan/family.py", "gan/size_table.py", "gan/building.py")
 
 FAMILY_TESTS_MAX, FAMILY_TEST_FILES_MAX = 50, 20
 """How often, and in how many files, other code may ask which family a model is of."""

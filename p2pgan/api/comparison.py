@@ -31,7 +31,6 @@ from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, P2PGanError, unknown_name
-from p2pgan.images.release.releasing import sampler_for_figure
 from p2pgan.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.plan.prepare import with_model
 from p2pgan.results import saved
@@ -166,6 +165,8 @@ def compare(
     Raises:
         P2PGanError: for settings that cannot be run, before anything is trained.
     """
+    from p2pgan.images.release.releasing import sampler_for_figure
+
     spread = cluster_from(cluster, plain("jobs", jobs), plain("sbatch", sbatch))
     check(cluster != "slurm" or out is not None, "out", "a folder that all machines share", out)
     axes = _axes(algorithms, plain("nodes", nodes), plain("seeds", seeds), vary or {})

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Literal
 
+from p2pgan import image_product
 from p2pgan.api import simulation
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grids import base_of
@@ -20,7 +21,6 @@ from p2pgan.paths import PathLike, data_dir, temporary
 from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import with_model
-from p2pgan.plan.situation import surveys_of
 from p2pgan.request.planning import Daemon, Request, choose_settings, plan_run
 from p2pgan.request.sources import Sources
 from p2pgan.text.notes import Say, unheard
@@ -86,7 +86,11 @@ def _request_of(
 
 def _of_daemon(sources: Sources, data: Sequence[PathLike]) -> Request:
     """Returns the request of a daemon that has met the owners of the other `data`."""
-    sites = surveys_of(sources.with_sites(data).config(), data_dir()) if len(data) > 1 else []
+    sites = (
+        image_product.surveys_of(sources.with_sites(data).config(), data_dir())
+        if len(data) > 1
+        else []
+    )
     if sites and sources.given().keys().isdisjoint(("nodes", "overlay")):
         sources = sources.with_options(nodes=len(data))
     sources = sources.with_options(data=str(data[0]) if data else None)

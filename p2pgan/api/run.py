@@ -17,6 +17,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from p2pgan import image_product
 from p2pgan.api.argument_types import Images, ModelLike
 from p2pgan.api.arguments import plain
 from p2pgan.api.data import settings_of
@@ -33,14 +34,6 @@ from p2pgan.gan.modules.game import PlainGan
 from p2pgan.gan.modules.model import Task, has
 from p2pgan.gan.modules.task_network import TaskNetwork, layer_of, task_samples
 from p2pgan.gan.sampler import Sampler, array_values, separated, squeezing, with_masks
-from p2pgan.images.reading.units import in_units
-from p2pgan.images.release.releasing import (
-    LastCheck,
-    check_export,
-    sampler_for_figure,
-    sampler_for_release,
-    write_export,
-)
 from p2pgan.overlay.graph import Topology, TrafficGraph
 from p2pgan.paths import PathLike, absolute, data_dir
 from p2pgan.pixels import Floats
@@ -69,6 +62,8 @@ from p2pgan.views.summary import summarise
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
+
+    from p2pgan.images.release.releasing import LastCheck
 
 PLOTTED_SAMPLES: Final = 18
 """Images per node, to fill the width of the curves."""
@@ -110,7 +105,7 @@ class Run:
         self._whole: Path | None = None
         """The directory that was opened, if this run is an earlier result within it."""
         self._said: set[str] = set()
-        self._last_check = LastCheck()
+        self._last_check: LastCheck | None = None
         self._images = images
         """Images in memory, kept so that `export` can check for copies of them."""
         if self._has_networks and opened.config.model:
@@ -417,7 +412,7 @@ class Run:
         values = images.float().numpy(force=True)
         largest = float(np.abs(values).max(initial=0))
         check(largest <= 2, "images", expected, largest)  # a filter may overshoot a little
-        return torch.from_numpy(in_units(values, units).astype(np.float32))
+        return torch.from_numpy(image_product.in_units(values, units).astype(np.float32))
 
     def interpolate(
         self,
@@ -528,6 +523,7 @@ class Run:
 
         Like `sample`, it leaves out copies of training images, and any generator that copies.
         """
+        from p2pgan.images.release.releasing import sampler_for_figure
         from p2pgan.views.run_figures import run_figure
 
         has_images = self._has_networks and not self._saved.is_single
@@ -556,6 +552,8 @@ class Run:
             force: replace an earlier export.
             accept_leak: export a generator that is known to copy, or has failed an audit.
         """
+        from p2pgan.images.release.releasing import check_export, write_export
+
         path, config = absolute(out), self._saved.config
         check_export(path, is_own=is_own(config.model or ""), force=force)
         with self._real(None) as own:
@@ -663,6 +661,8 @@ class Run:
         accept_leak: bool = False,
     ) -> tuple[Sampler, int | None]:
         """Returns an image sampler for the chosen nodes, and the class index of `label`, if any."""
+        from p2pgan.images.release.releasing import LastCheck, sampler_for_release
+
         label, seed = plain("label", label), plain("seed", seed)
         if isinstance(label, int) and self.classes:
             last = len(self.classes) - 1
@@ -672,6 +672,7 @@ class Run:
         nodes = self._choice(node, everybody=everybody).nodes
         run, truncation = replace(self._saved, say=self._say_once), plain("truncation", truncation)
         with self._real(None) as own:
+            self._last_check = self._last_check or LastCheck()
             compare = partial(self._last_check.compared, data=own)
             sampler = sampler_for_release(
                 run, nodes, seed, truncation, compare=compare, accept_leak=accept_leak

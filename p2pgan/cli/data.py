@@ -235,7 +235,7 @@ def _of_sites(dataset: str) -> tuple[list[str], Dataset, list[Indices]]:
     Returns the node names, the combined data set, and the indices of each node's training images.
     """
     from p2pgan.config.run import RunConfig
-    from p2pgan.plan.images import own_images
+    from p2pgan.images.loading import own_images
 
     images = own_images(RunConfig(dataset=dataset), (1, 8, 8), say)
     shards = [training for training, _ in images.sites.values()]

@@ -4,6 +4,7 @@ from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
+from p2pgan import image_product
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
 from p2pgan.errors import ConfigError, OverlayError, unknown_name
@@ -55,9 +56,8 @@ def usual_nodes(config: RunConfig) -> int:
     kind, _, path = config.dataset.partition(":")
     if kind == "sites" and config.nodes is None:
         from p2pgan.data.memory import held, is_held
-        from p2pgan.images.reading.own import site_places
 
-        return len(held(path).sites if is_held(path) else site_places(Path(path)))
+        return len(held(path).sites if is_held(path) else image_product.site_places(Path(path)))
     from p2pgan.comparison.grid import overlay_nodes
 
     return overlay_nodes(config)

@@ -15,6 +15,7 @@ from typing import Final, NoReturn
 
 import torch
 
+from p2pgan import image_product
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.console import unblocked
 from p2pgan.daemon.directory import keep_local, node_lock
@@ -34,7 +35,6 @@ from p2pgan.daemon.startup import (
 from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched
-from p2pgan.images.joint.lanes import LANES_MAX
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
 from p2pgan.node.tape import Tape, TapeHeader
@@ -126,7 +126,9 @@ def _run_locked(
     parts = assemble(plan, overlay, place, known, tape.settings)
     transport = open_transport(launch, overlay, parts.neighbors, keys, say)
     settings = launch.config.daemon
-    together = min(LANES_MAX, settings.threads) if plan.model.kind.traits.has_lanes else 1
+    together = (
+        min(image_product.LANES_MAX, settings.threads) if plan.model.kind.traits.has_lanes else 1
+    )
     trainer = Trainer(parts.make_work, transport.wake, settings.stalled_s, together)
     start_s = time.monotonic()
     ended: Ended | None = None

@@ -25,16 +25,6 @@ from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import MEMORY
 from p2pgan.data.examples import Examples
 from p2pgan.errors import DataError
-from p2pgan.images.reading.held_out import ImageSpec
-from p2pgan.images.reading.own import (
-    OwnImages,
-    own_of_arrays,
-    own_of_examples,
-    read_own,
-    with_all_classes,
-)
-from p2pgan.paths import usual_store
-from p2pgan.text.notes import Say, unheard
 
 _HELD_OUT_MAX: Final = 250
 _SIZE_UNKNOWN: Final = 1000
@@ -173,36 +163,6 @@ class MemoryImages:
         """Whether the class names are just the numbers `0`, `1`, `2` and so on."""
         return bool(self.classes) and self.classes == tuple(map(str, range(len(self.classes))))
 
-    def read(self, wanted: ImageSpec, say: Say) -> dict[str, OwnImages]:
-        """Returns each node's images, resized and split into training and test images.
-
-        Raises:
-            DataError: if there are too few images, or some have a class that the run does not have.
-        """
-        wanted = replace(wanted, classes=wanted.classes or self.classes)
-        images, report = {}, unheard if self.streams else say
-        for node, site in self.sites.items():
-            if isinstance(site, Path):
-                images[node] = read_own(site, wanted, store=usual_store(), say=say)
-            elif isinstance(site, Examples):
-                images[node] = own_of_examples(site, wanted, place_of(node), report)
-            else:
-                parts = [self._named(part, wanted.classes) for part in site]
-                images[node] = own_of_arrays(parts, wanted, place_of(node), report)
-        return images if wanted.classes else with_all_classes(images)
-
-    def _named(self, part: ArrayPart, classes: Sequence[str]) -> ArrayPart:
-        """Replaces numeric labels with the names in `classes`, unless those are numbers too."""
-        if not self.is_numbered or all(name.isdecimal() for name in classes):
-            return part
-        if len(self.classes) > len(classes):
-            raise DataError(
-                expected=f"labels from 0 to {len(classes) - 1}, one for each name in `classes`",
-                got=f"`{self.classes[-1]}`",
-                at="data",
-            )
-        return replace(part, labels=[classes[int(label)] for label in part.labels])
-
 
 _held: WeakValueDictionary[str, MemoryImages] = WeakValueDictionary()
 
@@ -263,3 +223,17 @@ def held(name: str) -> MemoryImages:
 def place_of(node: str) -> str:
     """Returns how error messages refer to a node's in-memory images, such as `data[alice]`."""
     return f"data[{node}]" if node else "data"
+
+
+def class_names(dataset: Any) -> tuple[str, ...]:
+    """Returns a data set's class names from its `classes` attribute, as in torchvision.
+
+    The result is empty if it has no valid names, or a `target_transform` changes the labels.
+    """
+    if isinstance(dataset, Subset):
+        return class_names(dataset.dataset)
+    names = getattr(dataset, "classes", None)
+    if not isinstance(names, list | tuple) or getattr(dataset, "target_transform", None):
+        return ()
+    are_names = all(isinstance(name, str) and name for name in names)
+    return tuple(names) if are_names and len({*names}) == len(names) else ()

@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Literal
 
+from p2pgan import image_product
 from p2pgan.config.model_kind import SIGNED, ModelKind, family_of, model_kind, pattern_of
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.gan.convolutions import Conv, Deconv
@@ -352,12 +353,8 @@ def _named(kind: ModelKind) -> Model:
 
         return (PartsFamily if kind.slots else AveragedFamily).named(kind, 0)
     if kind.is_fitted:
-        from p2pgan.images.mixture.family import MixtureFamily
-
-        return MixtureFamily.named(kind, 0)
-    from p2pgan.images.joint.family import JointFamily
-
-    return JointFamily.named(kind, 0)
+        return image_product.MixtureFamily.named(kind, 0)
+    return image_product.JointFamily.named(kind, 0)
 
 
 CLASSIFIERS: Final = {

@@ -11,12 +11,12 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from p2pgan import image_product
 from p2pgan.config.image_form import Meaning, ratio_of, sample_size
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import diverged, with_local
 from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
 from p2pgan.gan.model import Model
-from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.pixels import Floats, ImagesU8, to_uint8
 from p2pgan.seeds import EVERYONE, stream
 
@@ -141,7 +141,9 @@ class Sampler:
             z_KZ = math.cos(t) * z_KLZ[:, start] + math.sin(t) * z_KLZ[:, (start + 1) % latents]
             ask_for(labels_K, z_KZ, classes)
             if self.model.sites:  # groups are discrete, so each image keeps its own
-                z_KZ[:, : JointGenerator.CHOOSERS] = z_KLZ[:, 0, : JointGenerator.CHOOSERS]
+                z_KZ[:, : image_product.JointGenerator.CHOOSERS] = z_KLZ[
+                    :, 0, : image_product.JointGenerator.CHOOSERS
+                ]
             dealt = zip(self.generators, torch.split(z_KZ, counts), strict=True)
             made = np.concatenate(
                 [_finite(part, node) for node, z in dealt if len(z) for part in self._of(node, z)]

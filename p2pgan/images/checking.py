@@ -28,12 +28,13 @@ from p2pgan.images.min_patients import (
 from p2pgan.images.reading.briefing import is_of_plan
 from p2pgan.images.reading.fitting import evenly_spaced
 from p2pgan.images.reading.own import OwnImages
+from p2pgan.images.reading.settings import check_labeled, read_sites, wanted_shape
 from p2pgan.images.reading.tree import CONTACT_SHEET
 from p2pgan.images.reading.words import is_id
 from p2pgan.images.small_classes import ALL_IMAGES, Census
 from p2pgan.paths import absolute
 from p2pgan.pixels import to_float
-from p2pgan.plan.reading import check_labeled, check_masks, read_sites, wanted_shape, with_masks
+from p2pgan.plan.reading import check_masks, with_masks
 from p2pgan.record.problems import disagreement_text
 from p2pgan.record.schema import Disagreement
 from p2pgan.request.planning import Request, choose_settings

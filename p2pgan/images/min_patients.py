@@ -18,6 +18,7 @@ from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import model
 from p2pgan.images.reading.held_out import ImageSpec, with_enough_tests
 from p2pgan.images.reading.own import OwnImages
+from p2pgan.images.reading.settings import own_places, read_sites, reading_rules, wanted_shape
 from p2pgan.images.reading.sources import survey_sites
 from p2pgan.images.small_classes import (
     ALL_IMAGES,
@@ -28,16 +29,7 @@ from p2pgan.images.small_classes import (
     patients_text,
 )
 from p2pgan.pixels import Indices
-from p2pgan.plan.reading import (
-    NoLargeClassError,
-    asks_for_limit,
-    has_own,
-    own_places,
-    patient_limit,
-    read_sites,
-    reading_rules,
-    wanted_shape,
-)
+from p2pgan.plan.reading import NoLargeClassError, asks_for_limit, has_own, patient_limit
 from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import count_text, names_text
 

@@ -5,7 +5,7 @@ from functools import partial
 
 import numpy as np
 
-from p2pgan.images.joint.md_joint import JointPayloads
+from p2pgan import image_product
 from p2pgan.mixing.coordinator import asked, count, first_places, moved, replacement, select
 from p2pgan.mixing.secure_sum import least_of, most_bytes
 from p2pgan.node.jobs import NodeWork
@@ -174,7 +174,7 @@ class _JointMdGan(_MdGan):
         self.is_plain = self.is_plain_at_workers
 
     def _payload_bytes(self) -> tuple[int, int]:
-        payloads = JointPayloads.of(self._parties)
+        payloads = image_product.JointPayloads.of(self._parties)
         return payloads.batches_bytes, payloads.feedback_bytes
 
     def coordinator_gate(self) -> Inspection:

@@ -8,20 +8,19 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 import numpy as np
 
+from p2pgan import image_product
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.values import check
-from p2pgan.data.arrays import ArrayPart
 from p2pgan.data.datasets import (
     DATASETS,
     FOLDER,
-    MEMORY,
     OWN,
     SITES,
     Dataset,
@@ -30,23 +29,12 @@ from p2pgan.data.datasets import (
     kind_of,
     load,
 )
-from p2pgan.data.examples import read_examples
 from p2pgan.data.memory import is_held
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import USUAL_MODEL, model, task_of
-from p2pgan.images.min_patients import without_unlisted
-from p2pgan.images.reading.fitting import fitted_arrays
-from p2pgan.images.reading.own import (
-    OwnImages,
-    existing_folder,
-    folder_at,
-    own_of_examples,
-    site_places,
-)
-from p2pgan.images.reading.rules import room_for
 from p2pgan.overlay.graph import composed
 from p2pgan.pixels import Indices
-from p2pgan.plan.reading import check_apart, check_labeled, read_sites, reading_rules, wanted_shape
+from p2pgan.plan.reading import check_apart
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.notes import Say, unheard
 from p2pgan.types import SITE_SEPARATOR
@@ -55,9 +43,6 @@ from p2pgan.user_code import is_own
 BY_HEART: Final = 200
 """With fewer training images than this, a discriminator reveals them: in three of four pairs, it
 rates one above an unseen image of the same class."""
-
-_UNITS: Final = ("image", "file", "patient")
-"""The values of `Dataset.unit`, from the weakest on."""
 
 
 def drawn_by_content(images: np.ndarray, purpose: bytes) -> np.ndarray:
@@ -88,30 +73,20 @@ def shared_images(
         "your own images, since a built-in data set cannot take a label file",
         config.dataset,
     )
-    classes: tuple[str, ...] = ()
-    wanted, (kind, _, path) = wanted_shape(config, shape, stored), config.dataset.partition(":")
-    plan = config.site.plan
-    if is_held(config.dataset):
-        sites, plan = read_sites(config, wanted, unheard)
-        held = _alone(config, sites)
-        whole, classes = replace(held.whole, name=MEMORY), held.classes
-    elif wanted.is_exact and kind == FOLDER and (exact := read_examples(folder_at(path, data_dir))):
-        whole = replace(own_of_examples(exact, wanted, path, say).dataset, name=FOLDER)
-    elif kind == FOLDER:
-        place, note = existing_folder(path, data_dir)
-        sites, plan = read_sites(config, replace(wanted, is_shared=True), say, place)
-        whole = replace(sites[""].dataset, name=FOLDER, note=note, class_names=sites[""].classes)
+    if is_held(config.dataset) or config.dataset.partition(":")[0] == FOLDER:
+        images = image_product.one_data_set(config, shape, data_dir, say, stored)
     else:
         whole = load(config.dataset, data_dir)
         if resizes_built_in(config):
             say(f"data: `{whole.name}` is resized from {whole.image_shape} to the model's {shape}")
-            whole = _resized(whole, shape, config)
-    if whole.note:
-        say(f"data: {whole.note}")
-    dataset = whole
-    if config.images is not None:
-        dataset = whole.reduced(config.images, stream(config.seed, EVERYONE, "images"))
-    return RunImages(dataset, whole, classes, plan=plan)
+            whole = image_product.resized(whole, shape, config)
+        images = RunImages(whole, whole, plan=config.site.plan)
+    if images.whole.note:
+        say(f"data: {images.whole.note}")
+    if config.images is None:
+        return images
+    rng = stream(config.seed, EVERYONE, "images")
+    return replace(images, dataset=images.whole.reduced(config.images, rng))
 
 
 def resizes_built_in(config: RunConfig) -> bool:
@@ -124,14 +99,6 @@ def resizes_built_in(config: RunConfig) -> bool:
     return shape != usual and shape[0] in (1, 3) and min(shape[1:]) > 1
 
 
-def _resized(data: Dataset, shape: tuple[int, int, int], config: RunConfig) -> Dataset:
-    images, tests = (
-        fitted_arrays(reading_rules(config), [ArrayPart(part, ())], shape).pixels
-        for part in (data.images, data.test_images)
-    )
-    return replace(data, images=images, test_images=tests)
-
-
 def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
     """Loads the images that a coordinator scores against, when its workers' data are private.
 
@@ -142,7 +109,7 @@ def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
         DataError: if the images cannot be read.
     """
     if config.data is not None or kind_of(config.dataset) == SITES:
-        images = own_images(config, shape, say)
+        images = image_product.own_images(config, shape, say)
         return replace(images, dataset=replace(images.dataset, name=OWN), sites={})
     check_apart(config)
     if config.train.conditional and not config.classes:
@@ -167,101 +134,10 @@ def without_images(
     return RunImages(nothing, nothing, classes)
 
 
-def own_images(
-    config: RunConfig, shape: tuple[int, int, int], say: Say, stored: Sequence[Split] | None = None
-) -> RunImages:
-    """Loads this node's own images, or those of all simulated sites, fitted to `shape`.
-
-    A score or an audit gives the splits that the run has `stored`.
-
-    Raises:
-        ConfigError: for settings that do not apply to own images, or if the node has none.
-        DataError: if they cannot be read.
-    """
-    check_apart(config)
-    if config.data is None and kind_of(config.dataset) != SITES:
-        raise ConfigError(
-            message="this node has no images of its own to train on",
-            at="--data",
-            hint="give the path of its images, such as `--data ./scans`",
-        )
-    wanted = wanted_shape(config, shape, stored)
-    try:
-        sites, plan = read_sites(config, wanted, say)
-    except DataError:
-        is_site = config.data is not None
-        read = is_site and without_unlisted(config, wanted, say)
-        if not read:
-            raise
-        sites, plan = read
-    images = _joined(config, sites) if config.data is None else _alone(config, sites)
-    return replace(images, plan=plan)
-
-
 def with_plan(config: RunConfig, images: RunImages) -> RunConfig:
     """Returns `config` with the plan by which `images` were read, so that the run stores it."""
     site = msgspec.structs.replace(config.site, plan=images.plan or config.site.plan)
     return msgspec.structs.replace(config, site=site)
-
-
-def _alone(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
-    (own,) = sites.values()
-    check_labeled(config, {"": own})
-    return RunImages(own.dataset, own.dataset, own.classes)
-
-
-def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
-    """Joins the data sets of all sites into one, and records which indices belong to each site."""
-    owns = list(sites.values())
-    classes = max((own.classes for own in owns), key=len)
-    check_labeled(config, sites)
-    data, scratch = [own.dataset for own in owns], reading_rules(config).scratch
-    forms = {
-        f"inputs {d.images.shape[1:]} with targets {d.training_targets.shape[1:]} of "
-        f"{d.training_targets.dtype}"
-        for d in data
-    }
-    if len(forms) > 1 or len({d.targets is None for d in data}) > 1:
-        message = f"the nodes' data differ in shape or type: {' versus '.join(sorted(forms))}"
-        raise DataError(message=message, at="data", hint="convert all nodes' data to one format")
-    arrays: dict[str, Any] = {
-        field: _stacked(data, field, scratch)
-        for name in ("images", "labels", "targets", "masks")
-        for field in (name, f"test_{name}")
-        if getattr(data[0], field) is not None
-    }
-    splits = tuple(split for d in data for split in d.splits)
-    whole = Dataset(SITES, **arrays, classes=max(1, len(classes)), splits=splits)
-    if any(d.patients is not None for d in data):
-        each = [d.patients_of(np.arange(len(d.images))) * len(data) + n for n, d in enumerate(data)]
-        tested = [_test_patients(d) * len(data) + n for n, d in enumerate(data)]
-        unit = min((d.unit for d in data), key=_UNITS.index)
-        whole = replace(
-            whole, patients=np.concatenate(each), test_patients=np.concatenate(tested), unit=unit
-        )
-    places: dict[str, tuple[Indices, Indices]] = {}
-    begin = test_begin = 0
-    for node, part in zip(sites, data, strict=True):
-        end, test_end = begin + len(part.images), test_begin + len(part.test_images)
-        places[node] = np.arange(begin, end), np.arange(test_begin, test_end)
-        begin, test_begin = end, test_end
-    return RunImages(whole, whole, classes, places)
-
-
-def _test_patients(data: Dataset) -> np.ndarray:
-    if data.test_patients is None:
-        return len(data.images) + np.arange(len(data.test_images))
-    return data.test_patients
-
-
-def _stacked(data: Sequence[Dataset], field: str, scratch: Path | None) -> np.ndarray:
-    """Concatenates one array of each data set. A large result is backed by a file in `scratch`."""
-    parts: list[np.ndarray] = [getattr(one, field) for one in data]
-    if len(parts) == 1:
-        return parts[0]
-    shape = (sum(map(len, parts)), *parts[0].shape[1:])
-    room = room_for(shape, scratch) if parts[0].dtype == np.uint8 else None
-    return np.concatenate(parts, out=room)
 
 
 def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
@@ -325,7 +201,10 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
     kind, _, path = config.dataset.partition(":")
     place = path if is_held(path) else Path(path).expanduser().absolute()
     if path.endswith(SITE_SEPARATOR):
-        place = "".join(f"{each.absolute()}{SITE_SEPARATOR}" for _, each in site_places(Path(path)))
+        place = "".join(
+            f"{each.absolute()}{SITE_SEPARATOR}"
+            for _, each in image_product.site_places(Path(path))
+        )
     dataset = f"{SITES}:{place}" if kind == SITES else OWN
     if config.data is not None and images.plan and config.site.plan is None:
         say(f"to read their images alike, other nodes need `--set site.plan='{images.plan}'`")
@@ -377,7 +256,9 @@ def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:
     """Returns the name of each node's site, or the node's id if the site has no name."""
     kind, _, path = config.dataset.partition(":")
     names = (
-        [name for name, _ in site_places(Path(path))] if kind == SITES and not is_held(path) else []
+        [name for name, _ in image_product.site_places(Path(path))]
+        if kind == SITES and not is_held(path)
+        else []
     )
     return dealt({name: name for name in (names if len(names) == len(nodes) else nodes)}, nodes)
 
@@ -393,4 +274,4 @@ def place_of(config: RunConfig, nodes: tuple[str, ...], node: str) -> str | None
     kind, _, path = config.dataset.partition(":")
     if kind != SITES or node not in nodes:
         return None
-    return str(dealt(dict(site_places(Path(path))), nodes)[node])
+    return str(dealt(dict(image_product.site_places(Path(path))), nodes)[node])

@@ -15,6 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import image_product
 from p2pgan.config.robust import DATA_KINDS
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.memory import Stream
@@ -34,7 +35,6 @@ from p2pgan.gan.scoring import sums as sums_module
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
-from p2pgan.images.joint.site_table import move_sites
 from p2pgan.overlay.group_file import history_of
 from p2pgan.plan import own_step
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
@@ -210,7 +210,7 @@ class LoadedPlan(Plan):
             raise error.changed(at=f"--from {path}", hint=hint) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
         if self.model.sites:
-            move_sites(self._given_model, vectors["G"], moves_of(self.overlay))
+            image_product.move_sites(self._given_model, vectors["G"], moves_of(self.overlay))
             vectors["G"] = self._given_model.family.carried_over(
                 vectors["G"], self.model, *self._carried_slots()
             )

@@ -15,6 +15,7 @@ import torch
 from torch import Tensor
 from torch.utils._pytree import tree_leaves, tree_map_only
 
+from p2pgan import image_product
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import main_metric
 from p2pgan.config.values import check
@@ -32,7 +33,6 @@ from p2pgan.gan.modules.model import has
 from p2pgan.gan.modules.stepping import OwnStep, in_range, on_device
 from p2pgan.gan.modules.task_network import TaskLayer, layer_of, numbers_of
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.images.reading.own import site_places
 from p2pgan.pixels import as_inputs, to_float
 from p2pgan.plan.images import dealt
 from p2pgan.plan.reading import held_images
@@ -145,7 +145,7 @@ def completed(model: Model, config: RunConfig) -> Model:
     elif config.data is not None or kind == FOLDER:
         site = Path(config.data or path).expanduser()
     elif kind == SITES:
-        site = site_places(Path(path).expanduser())[0][1]
+        site = image_product.site_places(Path(path).expanduser())[0][1]
     if isinstance(site, Path):
         site = read_examples(site)
     inputs = torch.tensor(site.inputs[:AT_ONCE]) if isinstance(site, Examples) else None

@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 import numpy as np
 
+from p2pgan import image_product
 from p2pgan.config.image_form import ratio_of
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
@@ -24,7 +25,6 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import USUAL_MODEL, fitting_model, model
 from p2pgan.gan.scoring import sums
-from p2pgan.images.min_patients import protected
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
@@ -41,7 +41,6 @@ from p2pgan.plan.images import (
     for_scores,
     named,
     numbered,
-    own_images,
     resizes_built_in,
     shared_images,
     site_names,
@@ -482,7 +481,7 @@ def _from_own(
     """Loads a separate data set for each node; returns the settings, overlay and images."""
     batch_size = config.batch_size or 1
     config = _with_classes(config)
-    images = own_images(config, model(config.model or "").image_shape, say, stored)
+    images = image_product.own_images(config, model(config.model or "").image_shape, say, stored)
     images = _for_outputs(config, images)
     if images.sites and config.nodes is None and is_family(config.overlay):
         config = msgspec.structs.replace(config, nodes=len(images.sites))
@@ -507,7 +506,7 @@ def _protected(config: RunConfig, images: RunImages, say: Say) -> RunImages:
     names = dict.fromkeys(nodes, "") if is_alone else site_names(config, nodes)
     shards = {names[node]: shard for node, (shard, _) in images.sites.items()}
     classes = images.classes or config.classes or images.dataset.class_names
-    kept = protected(config, images.dataset, shards, classes, say)
+    kept = image_product.protected(config, images.dataset, shards, classes, say)
     sites = {node: (kept[names[node]], tests) for node, (_, tests) in images.sites.items()}
     return replace(images, sites=sites)
 
@@ -565,7 +564,7 @@ def with_worker(plan: LoadedPlan, node: str, since: int) -> LoadedPlan:
         count = len(plan.nodes) + since
         last = partition(config.partition, plan.dataset.labels, count, rng)[-1]
         if patient_limit(config) > 1:
-            kept = protected(config, plan.dataset, {node: last}, (), unheard)
+            kept = image_product.protected(config, plan.dataset, {node: last}, (), unheard)
             last = kept[node]
         check_shards([last], _fewest_images(config, plan.model), [node])
         shards[node] = last

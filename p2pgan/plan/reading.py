@@ -1,30 +1,17 @@
 """Reads a run's images and masks by its settings, and words those that all sites must share."""
 
 import math
-from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 
 import msgspec
 
-from p2pgan import paths
-from p2pgan.config.image_form import plan_of
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.training import SiteConfig
-from p2pgan.config.values import check
-from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, Split, kind_of
+from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
 from p2pgan.data.memory import MemoryImages, held, is_held
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import is_single, task_of
-from p2pgan.images.reading import cache
-from p2pgan.images.reading.briefing import plan_lines
-from p2pgan.images.reading.held_out import ImageSpec
-from p2pgan.images.reading.own import OwnImages, read_folders, read_own, site_places
-from p2pgan.images.reading.plan import Place, planned
-from p2pgan.images.reading.rules import Rules
-from p2pgan.text.notes import Say
 from p2pgan.text.wording import count_text
 from p2pgan.user_code import is_own
 
@@ -79,41 +66,6 @@ def patient_limit(config: RunConfig) -> int:
     return config.site.min_patients if is_usual or asks_for_limit(config) else 1
 
 
-def reading_rules(config: RunConfig) -> Rules:
-    """Returns the rules by which the run's images are listed, decoded, fitted and labeled."""
-    site = config.site
-    is_in_memory = is_held(config.data or config.dataset.removeprefix(f"{SITES}:"))
-    asked = (config.classes, site.labels, site.label_column, site.patient_column)
-    is_blind = config.partition.partition(":")[0] in ("iid", "quantity")
-    return Rules(
-        fit=site.fit,
-        keep_masks=site.keep_masks,
-        labels=site.labels,
-        label_column=site.label_column,
-        patient_column=site.patient_column,
-        needs_labels=config.uses_labels or any(asked) or not is_blind,
-        scratch=None if is_in_memory else paths.usual_store(),
-        keep_blank=site.keep_blank,
-        color=site.color,
-        window=site.window,
-        axis=site.axis,
-        channels=site.channels,
-        split=site.split,
-        plan=None if site.plan is None else plan_of(site.plan),
-        is_private=has_secrets(config),
-        has_whole_files=site.together != "none",
-        skip=site.skip,
-        together=site.together,
-        spares_classes=config.uses_labels,
-        aspect=site.aspect,
-        units=site.units,
-        masks=wants_masks(config),
-        mask_meaning=config._mask_meaning,
-        missing_masks=site.missing_masks,
-        burned_in_text=site.burned_in_text,
-    )
-
-
 def held_images(config: RunConfig) -> MemoryImages | None:
     """Returns the run's images if a program passed them in memory, else `None`.
 
@@ -122,90 +74,6 @@ def held_images(config: RunConfig) -> MemoryImages | None:
     """
     name = config.data or config.dataset.removeprefix(f"{SITES}:")
     return held(name) if is_held(name) else None
-
-
-def own_places(config: RunConfig) -> list[Place]:
-    """Returns the paths or arrays of the images that `data` or `sites:` names, by site."""
-    if (given := held_images(config)) is not None:
-        places = [one for one in given.sites.values() if isinstance(one, Path | Sequence)]
-        return [] if given.streams else places
-    if config.data is not None:
-        return [Path(config.data).expanduser()]
-    return [place for _, place in site_places(_sites_path(config))]
-
-
-def _sites_path(config: RunConfig) -> Path:
-    return Path(config.dataset.partition(":")[2]).expanduser()
-
-
-def read_sites(
-    config: RunConfig, wanted: ImageSpec, say: Say, folder: Path | None = None
-) -> tuple[dict[str, OwnImages], str | None]:
-    """Reads all images of this process by one plan, and tells the user that plan.
-
-    They are those of `folder`, if it is given. Returns them by site, and the value of `site.plan`.
-    """
-    store = paths.usual_store()
-    if not (places := [folder] if folder else own_places(config)):
-        return _read(config, wanted, say, folder), config.site.plan
-    try:
-        reading = planned(wanted.rules, places, store, wanted.shape)
-        sites = _read(config, replace(wanted, rules=reading.rules), say, folder)
-    except MemoryError as error:
-        message = f"there is not enough memory for the images. {error}".strip(" .")
-        hint = "use fewer or smaller images, or give the process more memory"
-        raise DataError(message=message, at="the images", hint=hint) from None
-    finally:
-        if store:
-            cache.forget_deleted(store)
-    if not all(own.choices for own in sites.values()):  # they are examples, not images
-        return sites, config.site.plan
-    color, given = "gray" if wanted.shape[0] == 1 else "color", config.site.color
-    check(given in ("auto", color), "site.color", f"`{color}`, as the model", given)
-    uses_classes = config.uses_labels or wanted.is_exact
-    for line in plan_lines(reading, sites, wanted.shape, uses_classes=uses_classes):
-        say(line)
-    return sites, str(reading.plan) or config.site.plan
-
-
-def _read(
-    config: RunConfig, wanted: ImageSpec, say: Say, folder: Path | None
-) -> dict[str, OwnImages]:
-    store = paths.usual_store()
-    if (given := held_images(config)) is not None:
-        return given.read(wanted, say)
-    if path := folder or config.data:
-        return {"": read_own(Path(path).expanduser(), wanted, store=store, say=say)}
-    return read_folders(_sites_path(config), wanted, store=store, say=say)
-
-
-def wanted_shape(
-    config: RunConfig, shape: tuple[int, int, int], stored: Sequence[Split] | None = None
-) -> ImageSpec:
-    least, pools = patient_limit(config), config.site._pools
-    return ImageSpec(
-        shape=picture_shape(shape),
-        rules=reading_rules(config)._replace(least=least, keeps_small=pools, asks=stored is None),
-        is_exact=config.scorer in OF_SINGLE and is_own(config.model or ""),
-        classes=config.classes,
-        together=config.site.together,
-        test_share=config.site.test_share,
-        stored=stored,
-    )
-
-
-def check_labeled(config: RunConfig, sites: Mapping[str, OwnImages]) -> None:
-    """Raises `ConfigError` if the run is conditional, and a site's images have no classes."""
-    bare = [site for site, own in sites.items() if not own.classes]
-    if config.train.conditional and bare:
-        labels = "`data=(images, labels)`" if held_images(config) else "a subfolder for each class"
-        labels += "" if held_images(config) else " or a table of labels"
-        whose = f" of `{bare[0]}`" if len(bare) < len(sites) else ""
-        raise ConfigError(
-            message=f"`train.conditional=true` needs labels, but the images{whose} have no classes",
-            hint=f"provide {labels}, or use `--set train.conditional=false`",
-            at="--data" if config.data is not None else "--dataset",
-        )
 
 
 def wants_masks(config: RunConfig) -> bool:

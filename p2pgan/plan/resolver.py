@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from p2pgan import image_product
 from p2pgan.config.image_form import SQUARE
 from p2pgan.config.model_kind import TRAITS, model_kind
 from p2pgan.config.run import RunConfig
@@ -19,9 +20,6 @@ from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import fitting_site_model, is_single, model
 from p2pgan.gan.scoring import dino, efficientnet, resnet
-from p2pgan.images.joint.family import has_critic
-from p2pgan.images.min_patients import small_sites
-from p2pgan.images.reading.mask_survey import agreed_labels
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.plan import compatibility
 from p2pgan.plan.compatibility import Conflict
@@ -46,14 +44,7 @@ from p2pgan.plan.reading import (
     wants_masks,
     with_masks,
 )
-from p2pgan.plan.situation import (
-    SMALL_SIDE,
-    Situation,
-    check_folders,
-    has_own_images,
-    mask_marks_of,
-    surveys_of,
-)
+from p2pgan.plan.situation import SMALL_SIDE, Situation, has_own_images
 
 Fetch = Callable[[resnet.HubFile, str], object]
 """Downloads a file of pretrained weights for the named model or scorer, or raises `ConfigError`."""
@@ -145,10 +136,12 @@ def resolve(run: Situation, fetch: Fetch | None = None) -> Resolved:
         _add_classes(resolved)
         _keep_limit(resolved)
         return resolved
-    if not run.sites and run.config.virtual.train == "networks":
+    if not run.sites and run.config.virtual.train == "networks" and has_own_images(run.config):
         resolved.run = replace(
             resolved.run,
-            sites=surveys_of(with_settings(run.config, {"masks": has_masks}), run.data_dir),
+            sites=image_product.surveys_of(
+                with_settings(run.config, {"masks": has_masks}), run.data_dir
+            ),
         )
     _add_classes(resolved)
     if has_masks:
@@ -156,8 +149,8 @@ def resolve(run: Situation, fetch: Fetch | None = None) -> Resolved:
     if run.small and (plan := run.plan_of_large_sites()):
         resolved.take({"site.plan": plan}, "small sites follow the others")
     is_settled = run.config.classes or not resolved.open({"train.conditional": True})
-    if not (is_settled or is_single(run.config.model)):
-        check_folders(run.config, resolved.run.sites, run.data_dir)
+    if resolved.run.sites and not (is_settled or is_single(run.config.model)):
+        image_product.check_folders(run.config, resolved.run.sites, run.data_dir)
     if run.config.privacy.is_on:
         _take_private(resolved, fetch)
     elif run.config.md.asynchronous:
@@ -176,7 +169,7 @@ def resolve(run: Situation, fetch: Fetch | None = None) -> Resolved:
     _keep_limit(resolved)
     # Without pooling, a small site stops the run. Daemons that have met have allowed for theirs.
     if run.config.site._pools and resolved.run.sites[1:] and not (run.small or run.has_met):
-        are_small = small_sites(resolved.config)
+        are_small = image_product.small_sites(resolved.config)
         if any(are_small) and not all(are_small):
             surveyed = replace(run, sites=resolved.run.sites)
             return resolve(surveyed.led_by_large_sites(are_small), fetch)
@@ -206,8 +199,11 @@ def _take_masks(resolved: Resolved, fetch: Fetch | None) -> None:
     resolved.take({"masks": True}, "the labels or the model ask for masks")
     marks = {mark for site in run.sites for mark in site.mask_marks}
     if not (marks or run.has_met):
-        marks = mask_marks_of(resolved.config, run.data_dir)
-    if not (labels := [*run.config.mask_labels] or agreed_labels(marks, run.config._mask_meaning)):
+        marks = image_product.mask_marks_of(resolved.config, run.data_dir)
+    if not (
+        labels := [*run.config.mask_labels]
+        or image_product.agreed_labels(marks, run.config._mask_meaning)
+    ):
         why = "all masks are empty" if run.sites else "this node knows no site's masks"
         if run.has_met:
             why = "the nodes have told no usable values, or their run has begun without masks"
@@ -341,7 +337,9 @@ def _without_default_model(run: Situation, name: str, cause: ConfigError) -> Con
 
 def fetch_model_weights(config: RunConfig, fetch: Fetch | None = None) -> None:
     """Gets the frozen networks that a run of a pretrained model needs, or raises `ConfigError`."""
-    needs_dino = has_critic(config) and not wants_masks(config)  # the model may lack its labels yet
+    needs_dino = image_product.has_critic(config) and not wants_masks(
+        config
+    )  # the model may lack its labels yet
     for weights in (resnet.WEIGHTS, *([dino.WEIGHTS] if needs_dino else [])):
         (fetch or resnet.fetched)(weights, config.model or "")
 

@@ -9,30 +9,24 @@ from typing import Final, Literal
 
 import msgspec
 
+from p2pgan import image_product
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.model_kind import TRAITS, Family, model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
 from p2pgan.config.training import SamplesConfig
 from p2pgan.data.datasets import FOLDER, SITES, kind_of
-from p2pgan.data.examples import Examples
 from p2pgan.data.surveys import Survey, why_no_classes
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import fitting_model, fitting_site_model, is_single, model
-from p2pgan.images.reading import sources
-from p2pgan.images.reading.own import folder_at, site_places
-from p2pgan.images.reading.plan import Place, planned
-from p2pgan.images.reading.sources import class_names
-from p2pgan.images.reading.words import may_be_patients
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
-from p2pgan.paths import usual_store
 from p2pgan.plan.inheritance import earlier_config
 from p2pgan.plan.prepare import device_of, with_model
-from p2pgan.plan.reading import held_images, is_public, reading_rules
+from p2pgan.plan.reading import is_public
 from p2pgan.plan.systems import system_of
 
 Way = Literal["all nodes", "daemon"]
@@ -192,16 +186,14 @@ class Situation:
     def led_by_large_sites(self, are_small: Sequence[bool]) -> Situation:
         """Returns this run with the image shape that it would have without its small sites."""
         small = [place for place, is_small in enumerate(are_small) if is_small]
-        large = sources.survey_sites(reading_rules(self.config), self._places_without(small))[0]
+        large = image_product.surveys_of(self.config, self.data_dir, without=small)[0]
         return replace(self, sites=[site._in_form_of(large) for site in self.sites], small=small)
 
     def plan_of_large_sites(self) -> str:
         """Returns the `site.plan` that the run would have without its small sites."""
-        large, store = self._places_without(self.small), usual_store()
-        return str(planned(reading_rules(self.config), large, store, self.sites[0].shape).plan)
-
-    def _places_without(self, small: Collection[int]) -> list[Place]:
-        return [one for n, one in enumerate(_places(self.config, self.data_dir)) if n not in small]
+        return image_product.plan_without(
+            self.config, self.data_dir, self.small, self.sites[0].shape
+        )
 
     def model_name(self, family: Family) -> str:
         """Returns the name of the family's model for the run's images and sites.
@@ -242,46 +234,12 @@ class Situation:
             return sorted({name for site in self.sites for name in site.labels})
         if config.data is not None or kind_of(config.dataset) != FOLDER:
             return None
-        rules = reading_rules(config)
-        return class_names(rules, folder_at(config.dataset.partition(":")[2], self.data_dir))
+        return image_product.folder_classes(config, self.data_dir)
 
 
 def has_own_images(config: RunConfig) -> bool:
     """Returns whether a run trains on a user's own images, and not on a public data set."""
     return not is_public(config)
-
-
-def surveys_of(config: RunConfig, data_dir: Path) -> list[Survey]:
-    """Returns the image shape and class labels of each of the user's readable data sets."""
-    return sources.survey_sites(reading_rules(config), _places(config, data_dir))
-
-
-def mask_marks_of(config: RunConfig, data_dir: Path) -> set[str]:
-    """Returns what all the user's masks hold, or raises the `DataError` that a survey hides."""
-    rules = reading_rules(config)
-    return {
-        mark for place in _places(config, data_dir) for mark in sources.mask_marks(rules, place)
-    }
-
-
-def check_folders(config: RunConfig, surveys: Sequence[Survey], data_dir: Path) -> None:
-    """Raises `DataError` if the classes in `surveys` may as well be patients."""
-    if any(may_be_patients(one.labels) for one in surveys):
-        for place in _places(config, data_dir):
-            sources.check_classes(reading_rules(config), place)
-
-
-def _places(config: RunConfig, data_dir: Path) -> list[Place]:
-    kind, path = kind_of(config.dataset), config.dataset.partition(":")[2]
-    if (given := held_images(config)) is not None:
-        places = [*given.sites.values()]
-    elif config.data is not None:
-        places = [Path(config.data).expanduser()]
-    elif kind == SITES:
-        places = [place for _, place in site_places(Path(path).expanduser())]
-    else:
-        places = [folder_at(path, data_dir)] if kind == FOLDER else []
-    return [place for place in places if not isinstance(place, Examples)]
 
 
 def _has_other_draw(config: RunConfig) -> bool:

@@ -10,9 +10,9 @@ from itertools import product
 from statistics import fmean
 from typing import Final
 
+from p2pgan import image_product
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.images.mask_check import route_lines
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.promise import notice
@@ -136,7 +136,8 @@ class Forecast:
         nodes = count_text(len(plan.nodes), "node")
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
         lines += plan.model.family.notes(config)
-        lines += route_lines(plan)
+        if config.mask_labels:
+            lines += image_product.route_lines(plan)
         if config.fl.secure and plan.model.sites:
             lines.append(
                 "warning: this generator keeps the sites apart, so `fl.secure` does not hide each "

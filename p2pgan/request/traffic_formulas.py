@@ -15,10 +15,10 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from p2pgan import image_product
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.model import Network
 from p2pgan.gan.models import OWN_MODELS, model
-from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.mixing.algorithms import Family, algorithm
 from p2pgan.plan.plan import for_classes, model_of
 from p2pgan.record.traffic import Prediction
@@ -380,7 +380,12 @@ def _feedback_bytes(config: RunConfig) -> int:
 def _described(config: RunConfig) -> int:
     """Returns the size of a `joint-` model's description of an image."""
     pair = model_of(config)
-    return pair.latent - pair.classes - JointGenerator.CHOOSERS - JointGenerator.NOISE
+    return (
+        pair.latent
+        - pair.classes
+        - image_product.JointGenerator.CHOOSERS
+        - image_product.JointGenerator.NOISE
+    )
 
 
 def _moved_bytes(config: RunConfig) -> list[int]:

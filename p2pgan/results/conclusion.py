@@ -15,6 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import image_product
 from p2pgan.data.datasets import OWN, SITES, Dataset
 from p2pgan.devices import in_float64
 from p2pgan.errors import CheckpointError
@@ -22,7 +23,6 @@ from p2pgan.gan.checkpoint import load, save
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.gan.scoring.search import Search, in_parts
-from p2pgan.images.mask_check import unlike_masks
 from p2pgan.plan.fingerprint import fingerprint_of
 from p2pgan.plan.inheritance import header_of_start
 from p2pgan.plan.loaded import LoadedPlan
@@ -298,7 +298,9 @@ def _gaps(plan: LoadedPlan, vector_P: Tensor, node: str) -> Iterator[Problem]:
     slots = {site: table.slot(site) for site in plan.honest if is_shared}
     classes = plan.class_names if plan.config.train.conditional and is_shared else ()
     yield from gaps_of(plan.config, plan.model, vector_P, slots, classes)
-    yield from unlike_masks(plan, vector_P, table, [node] if node in plan.shards else plan.honest)
+    if plan.config.mask_labels:
+        sites = [node] if node in plan.shards else plan.honest
+        yield from image_product.unlike_masks(plan, vector_P, table, sites)
 
 
 # --------------------------------------------------------------------------------------------------

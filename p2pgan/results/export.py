@@ -21,7 +21,7 @@ from urllib.parse import quote
 import msgspec
 import numpy as np
 
-from p2pgan import __version__
+from p2pgan import __version__, image_product
 from p2pgan.config.image_form import Meaning, Units, units_of
 from p2pgan.config.scorers import worded
 from p2pgan.data.datasets import OWN
@@ -32,7 +32,6 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.exports import describes, encode, plain_generator, usage
 from p2pgan.gan.modules.model import has
 from p2pgan.gan.sampler import Sampler, Shares, array_values, even_shares, pairs, unknown_classes
-from p2pgan.images.reading.units import encoded, in_units
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.fingerprint import digest_of
 from p2pgan.plan.guarantee import ELSEWHERE
@@ -174,7 +173,7 @@ def _write(units: Units | None, path: Path, image_CHW: np.ndarray) -> None:
     if units is None:
         path.write_bytes(marked(png_sheet(image_CHW[None], 1)))
     else:
-        suffix, content = encoded(in_units(image_CHW, units))
+        suffix, content = image_product.encoded(image_product.in_units(image_CHW, units))
         path.with_suffix(suffix).write_bytes(marked(content))
 
 

@@ -13,6 +13,7 @@ import msgspec
 import numpy as np
 from torch import nn
 
+from p2pgan import image_product
 from p2pgan.config.image_form import Units, units_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
@@ -32,8 +33,6 @@ from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.sampler import Sampler, array_values, stretched
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.images.min_patients import unlisted_classes
-from p2pgan.images.reading.briefing import without_plan
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.paths import remembered
@@ -458,12 +457,12 @@ class Run:
             # Any number of images can be compared with, but a site's own may have small classes
             # that the run lacks, and the setting tells which these are.
             is_compared = data is not None and not trains
-            if is_compared and not unlisted_classes(changed):
+            if is_compared and not image_product.unlisted_classes(changed):
                 site = msgspec.structs.replace(config.site, min_patients=1)
                 changed = msgspec.structs.replace(changed, site=site)
             say = self.say
             if data is None and not is_built_in(config):
-                say = without_plan(say)
+                say = image_product.without_plan(say)
             plan = prepare_results(changed, data_dir, stored_splits(self.directory), say)
             if config.mask_void and not trains:  # samples have no void pixels to compare with
                 plan = replace(plan, dataset=plan.dataset._without_void())

@@ -6,12 +6,13 @@ from pathlib import Path
 import numpy as np
 from msgspec.structs import replace as replace_settings
 
+from p2pgan import image_product
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, Dataset, RunImages, kind_of
 from p2pgan.errors import DataError
 from p2pgan.gan.scoring.utility import Labels
 from p2pgan.paths import remembered
-from p2pgan.plan.images import own_images, shared_images
+from p2pgan.plan.images import shared_images
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.reading import has_own, patient_limit
 from p2pgan.plan.splits import stored_splits
@@ -116,7 +117,7 @@ def _read(
             own = replace_settings(own, model=config.model, train=config.train)
         else:  # a limit would choose other test images than the run had
             own = replace_settings(own, site=replace_settings(config.site, min_patients=1))
-        return own_images(own, shape, say, stored)
+        return image_product.own_images(own, shape, say, stored)
     if has_own(config):
-        return own_images(config, shape, say, stored)
+        return image_product.own_images(config, shape, say, stored)
     return shared_images(config, shape, data_dir, stored=stored)

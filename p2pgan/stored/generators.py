@@ -16,10 +16,10 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.config.model_kind import ModelKind
+from p2pgan.gan.building import model_from
 from p2pgan.gan.family import Family
 from p2pgan.gan.model import Model
 from p2pgan.gan.size_table import iterations_of
-from p2pgan.images.building import model_from
 
 
 class SiteGenerator(nn.Module):

@@ -8,8 +8,9 @@ import torch
 from PIL import Image
 from torch.utils.data import DataLoader, Dataset, IterableDataset, Subset, TensorDataset
 
-from p2pgan.api.data import settings_of, stack_of
+from p2pgan.api.data import settings_of
 from p2pgan.errors import DataError, P2PGanError
+from p2pgan.images.given import stack_of
 from tests.api.given import pixels
 
 X = pixels(12, (3, 6, 5))

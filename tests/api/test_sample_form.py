@@ -16,9 +16,9 @@ from p2pgan.config.toml import told_settings
 from p2pgan.daemon.joining import settings_of
 from p2pgan.daemon.start.other_sites import _introduction, _of_running, _surveys
 from p2pgan.errors import ConfigError
+from p2pgan.images.surveying import surveys_of
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.situation import surveys_of
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.links.charter import Charter

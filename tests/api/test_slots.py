@@ -13,14 +13,13 @@ from p2pgan.gan.models import model
 from p2pgan.images.joint.site_table import SiteTable, move_sites
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import as_group, code_of, following, slots_of
-from p2pgan.plan import slots
-from p2pgan.plan.slots import follow_names, moves_of, size_table_of, with_secret_slots
+from p2pgan.plan.slots import _SLOTS, follow_names, moves_of, size_table_of, with_secret_slots
 
 JOINT = model("joint-8-gray").with_classes(2)
 
 
 def test_a_group_deals_out_the_slots_that_a_generator_has():
-    assert len(slots._SLOTS) == JOINT.sites[1]
+    assert len(_SLOTS) == JOINT.sites[1]
 
 
 def key_of(text):

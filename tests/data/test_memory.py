@@ -9,6 +9,7 @@ from p2pgan.data.arrays import ArrayPart
 from p2pgan.data.memory import Stream, held, hold
 from p2pgan.errors import DataError
 from p2pgan.images.reading.held_out import ImageSpec
+from p2pgan.images.reading.settings import read_held
 from tests.api.given import pixels
 
 
@@ -20,14 +21,14 @@ def numbered():
 
 @pytest.mark.parametrize("classes", [(), ("z", "y", "x", "w")])
 def test_a_label_keeps_its_number_and_its_image(classes):
-    data = numbered().read(ImageSpec(shape=(1, 8, 8), classes=classes), print)[""].dataset
+    data = read_held(numbered(), ImageSpec(shape=(1, 8, 8), classes=classes), print)[""].dataset
     assert data.labels.tolist() == data.images[:, 0, 0, 0].tolist()
     assert data.test_labels.tolist() == data.test_images[:, 0, 0, 0].tolist()
 
 
 def test_a_label_without_a_name_is_refused():
     with pytest.raises(DataError, match="from 0 to 1"):
-        numbered().read(ImageSpec(shape=(1, 8, 8), classes=("a", "b")), print)
+        read_held(numbered(), ImageSpec(shape=(1, 8, 8), classes=("a", "b")), print)
 
 
 def test_images_are_freed_with_their_last_user():

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from p2pgan import image_product
 from p2pgan.config.image_form import ANY, MASK_KEYS, SQUARE, aspect_text, ratio_of, units_of
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
@@ -31,20 +32,17 @@ from p2pgan.data.surveys import CLASSES_MAX, Survey, is_color_run
 from p2pgan.errors import ConfigError, DataError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.gan.models import BUILT_IN, fitting_site_model, model, task_of
 from p2pgan.gan.scoring import resnet
-from p2pgan.images.min_patients import small_sites, trained_classes
-from p2pgan.images.reading.mask_survey import shortened
 from p2pgan.mixing.averaging import rounded_up
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import listed_in
 from p2pgan.paths import data_dir
 from p2pgan.plan import compatibility
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.images import own_images
 from p2pgan.plan.plan import classes_of
 from p2pgan.plan.prepare import check_images, with_model
 from p2pgan.plan.reading import held_images, patient_limit, wants_masks
 from p2pgan.plan.resolver import resolve
-from p2pgan.plan.situation import Situation, surveys_of
+from p2pgan.plan.situation import Situation
 from p2pgan.plan.systems import system_of
 from p2pgan.protocol.links.charter import Taker
 from p2pgan.protocol.links.meeting import NO_IMAGES, READING, Meeting, Proposal
@@ -98,7 +96,7 @@ def other_sites(
         return
     address = options.address or overlay.address(node)
     keys = _keyring_for(config, options, overlay, arrival.node, say, arrival.old_keys)
-    own = surveys_of(config, data_dir()) if compares else []
+    own = image_product.surveys_of(config, data_dir()) if compares else []
     is_unfit = compares and not own and node != COORDINATOR
     needs_room = waits and not (options.resume or arrival.replaces_run)
     has_run = needs_room and options.out and is_there(RunDirectory(options.out).node_events(node))
@@ -123,7 +121,7 @@ def other_sites(
         if compares:
             alone = replace(config, start_from=None)
             images, classes = _introduction(alone, given, own, say, is_hub=node == COORDINATOR)
-            marks = shortened(own[0].mask_marks) if own else []
+            marks = image_product.shortened(own[0].mask_marks) if own else []
             attendance.compare(images, classes, _units(config, own, images), marks)
             others = _learned(config, given, own, meeting, _begun(meeting, neighbors, keys), say)
         elif unites:
@@ -234,7 +232,9 @@ def _introduction(
             has_classes = is_wanted and bool(
                 classes or config.classes or is_hub or could_be_classes
             )
-            is_small = any(small_sites(_with_classes(alone, labels) if has_classes else alone))
+            is_small = any(
+                image_product.small_sites(_with_classes(alone, labels) if has_classes else alone)
+            )
         images = SiteImages(
             rounded_up(count), min(sides), channels > 1, has_classes, is_small=is_small
         )
@@ -314,13 +314,15 @@ def _names_own_classes(config: RunConfig) -> bool:
 
 def _trained_own_classes(config: RunConfig) -> tuple[str, ...]:
     """Returns the classes of a node's images, without those that have too few patients."""
-    names = {name for survey in surveys_of(config, data_dir()) for name in survey.labels}
+    names = {
+        name for survey in image_product.surveys_of(config, data_dir()) for name in survey.labels
+    }
     return _trained_classes(config, sorted(names)) if 0 < len(names) <= CLASSES_MAX else ()
 
 
 def _classes_alone(config: RunConfig, given: Collection[str], say: Say) -> tuple[str, ...]:
     """Returns the classes that a node would train on with the defaults for its images alone."""
-    own = surveys_of(config, data_dir())
+    own = image_product.surveys_of(config, data_dir())
     run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=own)
     with reading_progress(say):
         return _trained_own_classes(resolve(run, resnet.fetched).config)
@@ -351,8 +353,8 @@ def _trained_classes(config: RunConfig, names: Collection[str]) -> tuple[str, ..
     if config.data is None or patient_limit(config) == 1:
         return (*names,)
     labeled = _with_classes(config, names)
-    images = own_images(labeled, model(labeled.model or "").image_shape, unheard)
-    return trained_classes(labeled, images.dataset, labeled.classes)
+    images = image_product.own_images(labeled, model(labeled.model or "").image_shape, unheard)
+    return image_product.trained_classes(labeled, images.dataset, labeled.classes)
 
 
 def _with_classes(config: RunConfig, names: Collection[str]) -> RunConfig:
@@ -377,7 +379,9 @@ def check_classes(config: RunConfig, given: Collection[str]) -> None:
     """Raises a `ConfigError` if the others' classes lack some that this node would train on."""
     if "classes" in given or not (config.train.conditional and config.classes and config.data):
         return
-    own = {name for survey in surveys_of(config, data_dir()) for name in survey.labels}
+    own = {
+        name for survey in image_product.surveys_of(config, data_dir()) for name in survey.labels
+    }
     if own <= {*config.classes}:
         return
     if not (trained := _trained_classes(config, own)):

@@ -15,13 +15,13 @@ from typing import Any, Final
 
 from platformdirs import user_state_path
 
+from p2pgan import image_product
 from p2pgan.compression.formats import words
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, value_of
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.files import write_atomic
-from p2pgan.images.mixture.family import MixtureFamily
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.saving import Ledger
 from p2pgan.overlay.group_file import value_text
@@ -261,7 +261,7 @@ def write_account(account: Account, folder: Path) -> None:
 
 def _resized_release(plan: LoadedPlan, ledger: Ledger, before: RunConfig, folder: Path) -> bytes:
     """Returns the statistics of the run in `folder`, fitted to the present number of sites."""
-    family = MixtureFamily(plan.model)
+    family = image_product.MixtureFamily(plan.model)
     try:
         release = ledger.once(family.blank_release(model_kind(before.model).slots))
     except CheckpointError as error:

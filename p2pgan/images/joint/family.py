@@ -16,6 +16,7 @@ from torch import Tensor
 from p2pgan.config.model_kind import ModelKind, model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.sites import edition_number
+from p2pgan.gan.building import model_from
 from p2pgan.gan.cohort import Cohort, adam_of
 from p2pgan.gan.family import Family, Finding, Setup, SiteImages
 from p2pgan.gan.hardware import arithmetic
@@ -24,7 +25,6 @@ from p2pgan.gan.model import Model
 from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.scoring import dino, resnet
 from p2pgan.gan.size_table import AGE_UNIT, SIZE_UNIT, WARM_UP, Merger, SizeTable
-from p2pgan.images.building import model_from
 from p2pgan.images.joint import critic
 from p2pgan.images.joint.conditioning import Describer, Stages
 from p2pgan.images.joint.disagreement import ITERATIONS_MIN, findings, taught_classes

@@ -12,11 +12,11 @@ import torch
 from torch import Tensor, nn
 
 from p2pgan.config.model_kind import ModelKind
+from p2pgan.gan.building import model_from
 from p2pgan.gan.family import Family, Setup
 from p2pgan.gan.model import Model
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
-from p2pgan.images.building import model_from
 from p2pgan.images.mixture import release
 from p2pgan.images.mixture.generator import MixtureGenerator
 from p2pgan.images.mixture.release import resized

@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import image_product
 from p2pgan.compression.formats import numbers, words
 from p2pgan.devices import to_device
 from p2pgan.errors import CheckpointError
@@ -21,7 +22,6 @@ from p2pgan.gan.cohort import Trainees
 from p2pgan.gan.model import Network
 from p2pgan.gan.size_table import counts_guarded
 from p2pgan.gan.tasks import Losses
-from p2pgan.images.mixture.family import MixtureTask
 from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.guard import Networks, admitted
@@ -120,7 +120,7 @@ class CohortWork(ScoredWork):
         self._ledger = ledger_of(plan, place.node, place.checkpoint)
         self._losses, task = (math.nan, math.nan), getattr(self._cohort, "task", None)
         if self._ledger is not None and self._ledger.is_once:
-            assert isinstance(task, MixtureTask)
+            assert isinstance(task, image_product.MixtureTask)
             task.releases[self._index] = self._ledger.once(task.releases[self._index])
         if place.resumption is not None:
             self.restore(place.resumption.checkpoint, place.resumption.kept)

@@ -16,6 +16,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import image_product
 from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
@@ -25,7 +26,6 @@ from p2pgan.gan.md_gan import Batches, criticise
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.tasks import mean_losses
 from p2pgan.gan.training_step import Batch, Critics
-from p2pgan.images.joint.md_joint import JointCoordinator, JointPayloads, joint_workers, judge_of
 from p2pgan.mixing.guard import Segment
 from p2pgan.node.jobs import Criticised, NodeScores, NodeWork
 from p2pgan.node.md_gan import Parties, Payloads
@@ -317,7 +317,7 @@ class JointGeneratorWork(GeneratorWork):
 
     def __init__(self, parties: Parties, place: NodePlace) -> None:
         super().__init__(parties, place)
-        self._coordinator = JointCoordinator(parties, self._source.player)
+        self._coordinator = image_product.JointCoordinator(parties, self._source.player)
         self._workers: dict[int, str] = {}
         """The worker that the last batch for each discriminator was made for."""
         if place.resumption is not None:
@@ -344,7 +344,7 @@ class JointCriticWork(CriticWork):
 
     def __init__(self, parties: Parties, place: NodePlace) -> None:
         super().__init__(parties, place)
-        self._worker = joint_workers(parties, [place.node])[place.node]
+        self._worker = image_product.joint_workers(parties, [place.node])[place.node]
 
     def criticise(self, arrival: Arrival) -> Criticised:
         begun_s = time.monotonic()
@@ -356,12 +356,12 @@ class JointCriticWork(CriticWork):
     def _hold(self, slot: int, row_1E: Tensor, steps: int) -> None:
         super()._hold(slot, row_1E, steps)
         assert self._critics is not None
-        self._judge = judge_of(self._critics.player)
+        self._judge = image_product.judge_of(self._critics.player)
 
 
 def coordinator_gate(parties: Parties) -> Inspection:
     """Builds the check that refuses malformed feedback, and unusually large gradients."""
-    payloads = JointPayloads.of(parties)
+    payloads = image_product.JointPayloads.of(parties)
     gradient = Segment(payloads.images.values, GRADIENT_NORM, varies=True)
     inspect = _gate(parties, gradient, lambda data: payloads.read_feedback(data, _CPU).gradient)
     return lambda arrival, round: inspect(arrival, arrival.round)
@@ -369,7 +369,7 @@ def coordinator_gate(parties: Parties) -> Inspection:
 
 def worker_gate(parties: Parties) -> Inspection:
     """Builds the check that refuses malformed batches, and too large images or discriminators."""
-    payloads, of_moves = JointPayloads.of(parties), of_discriminators(parties)
+    payloads, of_moves = image_product.JointPayloads.of(parties), of_discriminators(parties)
     images = Segment(payloads.images.values, math.sqrt(payloads.images.values))
     of_batches = _gate(parties, images, lambda data: payloads.read_batch(data, _CPU)[1].images)
     return lambda one, round: (of_moves if one.purpose == "move" else of_batches)(one, round)

@@ -20,6 +20,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import image_product
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.hardware import even, products_in, threads_of_calls
@@ -31,7 +32,6 @@ from p2pgan.gan.players import Player, UpdateCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.tasks import Losses, mean_losses
 from p2pgan.gan.training_step import Batch, Critics, DiscriminatorStep, Logits
-from p2pgan.images.joint.md_joint import JointCoordinator, JointPayloads, joint_workers, judge_of
 from p2pgan.mixing.averaging import distances_from_mean
 from p2pgan.mixing.coordinator import first_places, moved, replacement
 from p2pgan.node.md_gan import Parties, Payloads, discriminator_bytes
@@ -633,16 +633,16 @@ class JointLockstep(MdGanLockstep):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        payloads = JointPayloads.of(self.parties)
+        payloads = image_product.JointPayloads.of(self.parties)
         self._sizes = payloads.batches_bytes, payloads.feedback_bytes
-        self._coordinator = JointCoordinator(self.parties, self._source.player)
-        self._workers = joint_workers(self.parties, self.workers)
+        self._coordinator = image_product.JointCoordinator(self.parties, self._source.player)
+        self._workers = image_product.joint_workers(self.parties, self.workers)
         self._batches: dict[str, bytes] = {}
         """The batch that each worker has not answered yet."""
 
     def _iterate(self, count: int) -> None:
         judges = {
-            slot: judge_of(player)
+            slot: image_product.judge_of(player)
             for panel in self._panels
             for slot, player in zip(panel.slots, panel.players, strict=True)
         }

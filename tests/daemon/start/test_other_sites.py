@@ -16,10 +16,10 @@ from p2pgan.daemon.start.other_sites import (
 )
 from p2pgan.data.surveys import Survey
 from p2pgan.errors import ConfigError
+from p2pgan.images.surveying import surveys_of
 from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.reading import NoLargeClassError
-from p2pgan.plan.situation import surveys_of
 from p2pgan.protocol.links.meeting import Meeting
 from p2pgan.protocol.messages import SiteImages
 

@@ -11,8 +11,8 @@ import numpy as np
 from PIL import Image, ImageDraw
 
 from p2pgan.config.toml import config_from
+from p2pgan.images.loading import own_images
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.images import own_images
 
 SIDE = 32
 CLASSES = ("crack", "hole", "rust")

@@ -7,8 +7,8 @@ from PIL import Image
 
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import model
+from p2pgan.images.loading import own_images
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.images import own_images
 from tools.defaults import best_settings
 
 GRAYS = np.array([40, 110, 170, 230])

@@ -12,8 +12,8 @@ from PIL import Image, ImageFilter
 
 from p2pgan.config.toml import config_from
 from p2pgan.images.reading import tiff
+from p2pgan.images.reading.settings import read_sites, wanted_shape
 from p2pgan.images.small_classes import patients_by_class
-from p2pgan.plan.reading import read_sites, wanted_shape
 from tests.images.reading.formats import dicom, picture, volume
 
 GRAY, COLOR = (1, 32, 32), (3, 16, 16)

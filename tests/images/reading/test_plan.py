@@ -15,12 +15,13 @@ from p2pgan.config.image_form import COMMON_READING
 from p2pgan.config.toml import config_from, value_of
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.files import exposure
+from p2pgan.images.loading import own_images
 from p2pgan.images.reading import tiff
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.sources import findings_of, images_at, survey_sites
 from p2pgan.images.reading.survey import Findings
 from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.images import named, own_images
+from p2pgan.plan.images import named
 from p2pgan.views.pictures import rows_figure
 from tests.images.reading.formats import (
     FORMATS,

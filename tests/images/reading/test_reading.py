@@ -18,11 +18,12 @@ from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, without_places
 from p2pgan.errors import ConfigError, DataError
+from p2pgan.images.loading import own_images
 from p2pgan.images.reading import rules
 from p2pgan.images.reading.decode import read_image
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.sources import survey_sites
-from p2pgan.plan.images import own_images, shared_images
+from p2pgan.plan.images import shared_images
 from p2pgan.results.export import folder_names
 
 SHAPE = (1, 16, 16)
