@@ -17,7 +17,7 @@ import torch
 
 from p2pgan.data import memory
 from p2pgan.gan.losses import OWN_LOSSES
-from p2pgan.gan.models import OWN_MODELS
+from p2pgan.gan.model import OWN_MODELS
 from p2pgan.gan.scoring import hub
 from p2pgan.images.reading import tree
 from p2pgan.mixing.algorithms import OWN_ALGORITHMS
@@ -92,7 +92,7 @@ def repeatable_secrets():
     )
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("p2pgan.seeds.os", SimpleNamespace(urandom=SECRETS.randbytes))
-        for module in ("plan.prepare", "daemon.process"):
+        for module in ("plan.gathering", "daemon.process"):
             patch.setattr(f"p2pgan.{module}.secrets", secrets)
         yield
 

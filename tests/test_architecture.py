@@ -13,18 +13,22 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan import image_product
+
 ROOT = Path(__file__).parents[1]
 PACKAGE = "p2pgan"
 
 GROUND = {
     *("__init__", "paper"),
     *("errors", "types", "seeds", "pixels", "files", "text", "user_code", "devices"),
-    *("temporary", "paths", "system", "stored"),
+    *("temporary", "paths", "system"),
 }
 PURE = {"protocol", "overlay", "data", "compression"}
 """They know nothing but the ground; siblings never import each other."""
 COMPUTED = {"gan", "mixing"}
-RUN = GROUND | PURE | COMPUTED | {"config", "record", "views", "plan", "results"}
+FORMATS = GROUND | {"config", "record", "overlay", "data", "gan"}
+RUN = FORMATS | PURE | COMPUTED | {"guarantee", "views", "plan", "results"}
+COMMANDS = RUN | {"node", "sim", "request", "daemon", "comparison", "images"}
 
 MAY_IMPORT = {
     **dict.fromkeys(GROUND, GROUND),
@@ -32,21 +36,26 @@ MAY_IMPORT = {
     **dict.fromkeys(PURE | COMPUTED | {"record"}, GROUND | {"config"}),
     "protocol": GROUND | {"config", "record"},  # the schema of records
     "views": GROUND | {"config", "record", "overlay"},  # the log of a run and its overlay
+    "guarantee": FORMATS,
+    "stored": FORMATS | {"guarantee"},
     "plan": RUN - {"results"},
     "results": RUN,
     "node": RUN,
     "sim": RUN | {"node"},
-    "daemon": RUN | {"node", "request"},
     "request": RUN | {"node", "sim"},
+    "daemon": RUN | {"node", "request"},
     "comparison": RUN | {"sim", "request"},
     "dashboard": RUN | {"comparison"},
-    "api": RUN | {"node", "request", "sim", "daemon", "comparison"},
-    "cli": RUN | {"node", "request", "sim", "daemon", "comparison", "dashboard", "api"},
     "images": RUN | {"node", "request", "daemon"},
-    "stored": RUN,  # any part asks it for today's form of what it opens
+    "image_product": {"images"},
+    "api": COMMANDS,
+    "cli": COMMANDS | {"dashboard", "api"},
     "__main__": {"cli"},
 }
 """For each part of the package, the other parts that it may import."""
+
+WITH_IMAGES = {"gan", "plan", "results", "node", "sim", "request", "daemon", "comparison", "api"}
+"""The parts that meet a user's images, and reach `images/` through `image_product.py`."""
 
 PROTOCOL_MUST_NOT = {"zmq", "socket", "asyncio", "threading", "time", "random", "logging", "torch"}
 
@@ -213,15 +222,31 @@ def part_of(module):
     return (rest.split(".")[0] or "__init__") if package == PACKAGE else None
 
 
+@cache
+def parts_behind(module):
+    """The parts that an import brings along. Those of a converter are the ones that it needs."""
+    if part_of(module) != "stored":
+        return {part_of(module)}
+    (source,) = (one for one in sources() if one.module == module)
+    imports = (one.module for one in source.imports if one.module != module)
+    return {part for name in imports for part in parts_behind(name)}
+
+
 def arrows_point_down(source):
-    may = MAY_IMPORT.get(source.part, set()) | {"images"}
-    if source.inside == "request/planning.py":  # it reads the settings of a daemon that resumes
-        may |= {"daemon"}
+    """A converter in `stored/` may be used wherever all that it needs may be used."""
+    may = MAY_IMPORT.get(source.part, set()) | {None, source.part}
+    if source.part in WITH_IMAGES:
+        may |= {"image_product"}
     for imported in source.imports:
-        part = part_of(imported.module)
-        if part not in (None, source.part) and part not in may:
-            allowed = ", ".join(sorted(may - {"__init__"}))
-            yield imported.line, f"imports {imported.module}; {source.part} may use {allowed}"
+        if above := parts_behind(imported.module) - may:
+            yield imported.line, f"imports {imported.module}, and with it {', '.join(above)}"
+
+
+def images_are_loaded_late(source):
+    """The commands may import `images/`, but only once they need it."""
+    for imported in source.imports:
+        if source.part != "images" and part_of(imported.module) == "images" and imported.is_at_head:
+            yield imported.line, f"imports {imported.module} at its head"
 
 
 def protocol_is_pure(source):
@@ -346,7 +371,12 @@ RULES = {
         ("api/node.py", "from p2pgan.cli import start"),
         ("__init__.py", "from p2pgan.api.node import Node"),
         ("novelty/new.py", "from p2pgan.errors import ConfigError"),
+        ("daemon/loop.py", "def f():\n    from p2pgan.images.joint import step"),
+        ("record/reader.py", "from p2pgan import image_product"),
+        ("record/reader.py", "from p2pgan.stored import generators"),
+        ("stored/logs.py", "from p2pgan.plan import loaded"),
     ],
+    images_are_loaded_late: [("api/run.py", "from p2pgan.images.release import releasing")],
     families_are_apart: [
         ("images/joint/step.py", "from p2pgan.images.mixture import task"),
         ("gan/size_table.py", "from p2pgan.images import joint"),
@@ -492,26 +522,19 @@ def test_the_layers_themselves_have_no_cycle():
     assert order.index("protocol") < order.index("daemon") < order.index("cli")
 
 
-CALLED_BACK = {
-    "p2pgan.plan.device_check",  # a run checks its GPU by preparing a small run
-    "p2pgan.images.joint.family",  # a model's name finds its family, which trains models
-    "p2pgan.images.mixture.family",
-}
-"""Modules that a lower one may import inside a function."""
+def needed_by(source):
+    """The modules that running one may import, also by a name of `image_product.py`."""
+    needed = {one.module for one in source.imports if part_of(one.module) and not one.is_for_types}
+    for name, _ in source.names:
+        owner, _, last = name.partition(".")
+        if owner == "image_product" and last in image_product._HOMES:
+            needed.add(f"{PACKAGE}.images.{image_product._HOMES[last]}")
+    return needed
 
 
 def circle(modules):
     """Modules that import each other in a circle; empty if there is none."""
-    graph = {
-        source.module: {
-            i.module
-            for i in source.imports
-            if part_of(i.module)
-            and not i.is_for_types
-            and (i.is_at_head or i.module not in CALLED_BACK)
-        }
-        for source in modules
-    }
+    graph = {source.module: needed_by(source) for source in modules}
     try:
         graphlib.TopologicalSorter(graph).prepare()
     except graphlib.CycleError as cycle:
@@ -528,6 +551,12 @@ def test_a_circle_is_seen_even_through_a_function():
     a = Source("gan/losses.py", "from p2pgan.gan import models")
     b = Source("gan/models.py", "def f():\n    from p2pgan.gan.losses import loss")
     assert set(circle([a, b])) == {"p2pgan.gan.losses", "p2pgan.gan.models"}
+
+
+def test_a_circle_is_seen_even_through_the_interface_to_images():
+    a = Source("gan/models.py", "def f():\n    return image_product.JointFamily")
+    b = Source("images/joint/family.py", "from p2pgan.gan.models import model")
+    assert set(circle([a, b])) == {"p2pgan.gan.models", "p2pgan.images.joint.family"}
 
 
 @pytest.mark.parametrize("first", ["p2pgan.cli.app", "p2pgan.views.exports.tables"])

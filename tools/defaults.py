@@ -5,9 +5,8 @@ from pathlib import Path
 from typing import Any
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, flat
+from p2pgan.config.toml import config_from, flat, with_settings
 from p2pgan.paths import data_dir
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.resolver import OF_ONE_MACHINE, resolve
 from p2pgan.plan.situation import Situation, Way
 

@@ -31,7 +31,7 @@ from p2pgan.config.reference import Setting, table_meanings
 from p2pgan.config.robust import FORMS, SAME
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import SCORERS
-from p2pgan.config.toml import keys
+from p2pgan.config.toml import keys, with_settings
 from p2pgan.data.datasets import DATASETS
 from p2pgan.data.partition import SCHEMES
 from p2pgan.gan.losses import LOSSES
@@ -296,7 +296,7 @@ def _row(*cells: str) -> str:
 
 
 def _support(name: str, settings: dict[str, Any], clock: Any) -> str:
-    config = defaults.with_settings(RunConfig(algorithm=name), settings)
+    config = with_settings(RunConfig(algorithm=name), settings)
     if compatibility.conflicts(config, clock, ALGORITHMS[name]):
         return "no"
     return "idle" if compatibility.idle(config, clock, settings) else "yes"

@@ -18,8 +18,9 @@ from p2pgan.comparison.grid import PlannedRun
 from p2pgan.comparison.training import Step
 from p2pgan.config.scorers import titles_of
 from p2pgan.paths import data_dir
+from p2pgan.plan.gathering import with_model
 from p2pgan.plan.placement import is_tried_for_room, placement_of
-from p2pgan.plan.prepare import prepare, with_model
+from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.virtual.run import Progress
 from p2pgan.text.notes import only_warnings, reading_progress
@@ -158,5 +159,5 @@ def _device_lines(run: PlannedRun) -> list[str]:
     config = with_model(run.config)
     placement = placement_of(config)
     if is_tried_for_room(config, placement.device):
-        placement = prepare(config, data_dir(), clock=run.cell.clock)._place
+        placement = prepare(config, data_dir(), clock=run.cell.clock).placement
     return placement.lines()

@@ -9,7 +9,7 @@ from p2pgan.api import simulation
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grids import base_of
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import flat, to_tables
+from p2pgan.config.toml import flat, to_tables, with_settings
 from p2pgan.daemon.start.group import with_group
 from p2pgan.daemon.start.servers import WHY, server_defaults
 from p2pgan.data.benchmarks.read import MissingDataError
@@ -19,8 +19,7 @@ from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.paths import PathLike, data_dir, temporary
 from p2pgan.plan.components import Clock
-from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.prepare import with_model
+from p2pgan.plan.gathering import with_model
 from p2pgan.request.planning import Daemon, Request, choose_settings, plan_run
 from p2pgan.request.sources import Sources
 from p2pgan.text.notes import Say, unheard

@@ -16,7 +16,7 @@ from p2pgan.daemon.background import Background
 from p2pgan.daemon.start.node_options import NodeOptions, Role
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.errors import ConfigError, TransportError
-from p2pgan.gan.models import OWN_MODELS
+from p2pgan.gan.model import OWN_MODELS
 from p2pgan.paths import PathLike, absolute
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results import saved

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal, Unpack
 from p2pgan.api.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.api.arguments import read_arguments, with_settings
 from p2pgan.api.progress import round_progress, stderr_lines, virtual_progress
+from p2pgan.api.resuming import resumed
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
 from p2pgan.api.tracking import Track, Tracking
@@ -21,7 +22,7 @@ from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.protocol.stopping import Chore
 from p2pgan.record.problems import warnings_of
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.request.planning import Request, Start, plan_run, resumed
+from p2pgan.request.planning import Request, Start, plan_run
 from p2pgan.request.sources import Sources
 from p2pgan.results import saved, sheets
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -126,7 +127,7 @@ def simulated(
     plan = start.plan
     if isinstance(plan, LoadedPlan) and (ranks is None or ranks.is_first):
         say = stderr_lines() if is_shown else only_warnings
-        for line in plan._place.lines():
+        for line in plan.placement.lines():
             say(line)
     if start.clock == "virtual":
         return _in_virtual_time(start, out, tracking, is_shown)

@@ -31,9 +31,10 @@ from p2pgan.errors import ConfigError, P2PGanError, RankLostError
 from p2pgan.request.sources import Sources
 
 if TYPE_CHECKING:
+    from p2pgan.api.resuming import Resumed
     from p2pgan.api.tracking import Tracking
     from p2pgan.record.rundir import RunDirectory
-    from p2pgan.request.planning import Resumed, Start
+    from p2pgan.request.planning import Start
     from p2pgan.sim.parallel.ranks import Place
 
 
@@ -96,7 +97,7 @@ def simulate(
     tracking = Tracking(track if is_first else None, "--track", resume)
     output = _Output(tracking, json, pictures)
     if resume is not None:
-        from p2pgan.request.planning import resumed
+        from p2pgan.api.resuming import resumed
 
         if replay is not None or train is not None:
             raise ConfigError(

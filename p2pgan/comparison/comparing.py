@@ -22,14 +22,15 @@ from p2pgan.comparison.play import (
 )
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import RANDOM
-from p2pgan.config.toml import config_from, flat, keys, value_of
+from p2pgan.config.toml import config_from, flat, keys, value_of, with_settings
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.paths import data_dir
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
-from p2pgan.plan.defaults import KEYS, with_settings
-from p2pgan.plan.prepare import prepare_all, with_model
+from p2pgan.plan.defaults import KEYS
+from p2pgan.plan.gathering import with_model
+from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.validation import failure_warning, is_at_risk
 from p2pgan.record.verdict import too_short
 from p2pgan.request.briefing import Forecast

@@ -31,12 +31,12 @@ from p2pgan.config.toml import (
     read_settings,
     to_tables,
     value_of,
+    with_settings,
 )
 from p2pgan.errors import ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.files import entries_of, make_private
 from p2pgan.gan.models import is_single, model
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.situation import has_own_images
 from p2pgan.plan.start import is_private
 from p2pgan.sim.output import Finished

@@ -201,3 +201,9 @@ def partition_of(dataset: object, partition: str) -> str:
     It is "by site" if each node has its own data set, and otherwise the setting `partition`.
     """
     return "by site" if str(dataset).partition(":")[0] in ("sites", "own") else partition
+
+
+def asks_for_limit(config: RunConfig) -> bool:
+    """Returns whether the settings ask for `site.min_patients`, whatever the run trains."""
+    is_changed = config.site.min_patients != SiteConfig().min_patients
+    return is_changed or config.site.small_groups != "auto"

@@ -14,7 +14,7 @@ import tomli_w
 from p2pgan.config.image_form import ReadingPlan, plan_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import SiteConfig
-from p2pgan.config.values import IF_SET, LOCAL, declared
+from p2pgan.config.values import IF_SET, LOCAL, Table, declared
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.stored.settings import GONE, current
 from p2pgan.text.decoding import decode, syntax_hint
@@ -447,3 +447,12 @@ def _types() -> dict[str, set[Any]]:
         for key, one, _ in declared(RunConfig)
     }
     return {key: {get_origin(one) or one for one in kinds[key]} - {NoneType} for key in kinds}
+
+
+def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
+    """Returns the configuration with new values for some dotted keys."""
+    changes = merge(*(nested(key, value) for key, value in values.items()))
+    # Checking all tables again would take most of the time in which a run finds its settings.
+    fields = msgspec.structs.asdict(config).items()
+    kept = {name: one for name, one in fields if isinstance(one, Table) and name not in changes}
+    return config_from(merge(to_tables(config) | kept, changes), at="defaults")

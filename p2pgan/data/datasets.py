@@ -16,6 +16,7 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.config.image_form import LABELS_MAX, VOID
+from p2pgan.config.run import RunConfig
 from p2pgan.data.benchmarks.read import (
     MissingDataError,
     elsewhere,
@@ -332,3 +333,13 @@ def labels_shown(masks_MHW: ImagesU8) -> np.ndarray:
     for row, mask_HW in zip(shown, masks_MHW, strict=True):
         row[1:] = np.bincount(mask_HW.ravel(), minlength=len(row))[1 : len(row)]
     return shown
+
+
+def has_own(config: RunConfig) -> bool:
+    """Whether each node has a separate data set, rather than a shard of a common one."""
+    return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
+
+
+def is_public(config: RunConfig) -> bool:
+    """Whether a run trains on a built-in data set."""
+    return config.dataset in DATASETS and config.data is None

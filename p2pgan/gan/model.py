@@ -21,6 +21,7 @@ from p2pgan.gan.family import Family
 from p2pgan.gan.layers import LEAKY_SLOPE, Layer, Linear, Slot, signature_of
 from p2pgan.gan.losses import Objective
 from p2pgan.types import Net
+from p2pgan.user_code import Registry
 
 Init = Literal["he", "glorot"]
 
@@ -240,3 +241,6 @@ class Model:
         assert isinstance(last, Linear), "a discriminator ends with its logits"
         outputs = Linear(last.inputs, 1 + classes)
         return replace(self, classes=classes, discriminator=Network((*layers, outputs)))
+
+
+OWN_MODELS = Registry[Model]("the networks", "--model FILE.py:FUNCTION")

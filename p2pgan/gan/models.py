@@ -28,8 +28,8 @@ from p2pgan.gan.layers import (
     tanh,
 )
 from p2pgan.gan.losses import Objective
-from p2pgan.gan.model import NO_DISCRIMINATOR, Model, Network
-from p2pgan.user_code import Registry, identity, is_own
+from p2pgan.gan.model import NO_DISCRIMINATOR, OWN_MODELS, Model, Network
+from p2pgan.user_code import identity, is_own
 
 
 def _mlp(widths: tuple[int, ...]) -> list[Layer]:
@@ -396,7 +396,6 @@ BUILT_IN: Final = (
 )
 """The names of all built-in GANs and single networks, with some example site models."""
 
-OWN_MODELS = Registry[Model]("the networks", "--model FILE.py:FUNCTION")
 
 USUAL_MODEL = {
     "digits": "mlp-digits",

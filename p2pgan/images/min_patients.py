@@ -12,8 +12,8 @@ from dataclasses import replace
 import numpy as np
 
 from p2pgan.config.model_kind import model_kind
-from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import OWN, Dataset, labels_shown
+from p2pgan.config.run import RunConfig, asks_for_limit
+from p2pgan.data.datasets import OWN, Dataset, has_own, labels_shown
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import model
 from p2pgan.images.reading.held_out import ImageSpec, with_enough_tests
@@ -29,7 +29,7 @@ from p2pgan.images.small_classes import (
     patients_text,
 )
 from p2pgan.pixels import Indices
-from p2pgan.plan.reading import NoLargeClassError, asks_for_limit, has_own, patient_limit
+from p2pgan.plan.reading import NoLargeClassError, patient_limit
 from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import count_text, names_text
 

@@ -44,6 +44,7 @@ from p2pgan.overlay.graph import Overlay, assemble
 from p2pgan.plan.images import without_images
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import with_schedule
+from p2pgan.plan.own_step import plan_class
 from p2pgan.plan.plan import model_of
 from p2pgan.plan.start import versions
 from p2pgan.plan.systems import system_of
@@ -270,7 +271,7 @@ def _plan(header: TapeHeader, overlay: Overlay) -> LoadedPlan:
     pair, chosen = model_of(config), algorithm(config.algorithm)
     data = without_images(header.data, pair.image_shape).dataset
     workers = system_of(config, chosen).without_hubs(overlay)
-    run = LoadedPlan(
+    run = plan_class(pair)(
         *with_schedule(config, chosen, workers), workers, pair, data, shards={}, whole=data
     )
     if header.gives_sums is None:

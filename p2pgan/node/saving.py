@@ -20,8 +20,8 @@ from p2pgan.gan import privacy
 from p2pgan.gan.checkpoint import Checkpoint, Memory, about_of, encode, load
 from p2pgan.gan.model import Model
 from p2pgan.gan.sampler import stretched
+from p2pgan.guarantee import LEDGER, read_ledger, stored
 from p2pgan.node.wire import NodeKeys
-from p2pgan.plan.guarantee import LEDGER, read_ledger, stored
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.promise import recorded_in

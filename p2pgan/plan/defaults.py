@@ -9,12 +9,9 @@ from collections.abc import Callable, Collection, Mapping
 from statistics import median
 from typing import Any, Final, NamedTuple
 
-import msgspec
-
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import EFFICIENTNET, RANDOM
-from p2pgan.config.toml import config_from, merge, nested, to_tables, value_of
-from p2pgan.config.values import Table
+from p2pgan.config.toml import value_of
 from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
 from p2pgan.gan.models import RESIDUAL
 from p2pgan.overlay.graph import Overlay
@@ -208,15 +205,6 @@ have the model of a row stops instead."""
 
 KEYS: Final = tuple(dict.fromkeys(key for row in TABLE for key in row.values))
 """The keys that this module may set."""
-
-
-def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
-    """Returns the configuration with new values for some dotted keys."""
-    changes = merge(*(nested(key, value) for key, value in values.items()))
-    # Checking all tables again would take most of the time in which a run finds its settings.
-    fields = msgspec.structs.asdict(config).items()
-    kept = {name: one for name, one in fields if isinstance(one, Table) and name not in changes}
-    return config_from(merge(to_tables(config) | kept, changes), at="defaults")
 
 
 def on_one_machine(config: RunConfig) -> dict[str, str]:

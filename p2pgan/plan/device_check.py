@@ -4,7 +4,7 @@ import dataclasses
 import math
 import time
 from collections.abc import Iterator, Mapping
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -14,7 +14,7 @@ from torch import Tensor
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from
+from p2pgan.config.toml import config_from, with_settings
 from p2pgan.data.arrays import ArrayPart
 from p2pgan.data.memory import hold
 from p2pgan.devices import to_device
@@ -25,10 +25,10 @@ from p2pgan.gan.latents import images
 from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam
 from p2pgan.mixing.averaging import Incoming, merge
-from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.gathering import gathered, on_cpu
+from p2pgan.plan.gpus import Placement, found, without_gpu
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.placement import Placement, found, without_gpu
-from p2pgan.plan.prepare import prepare
+from p2pgan.text.notes import unheard
 from p2pgan.user_code import is_own
 
 _TRIALS: Final = (
@@ -112,13 +112,13 @@ def _plan(name: str, count: int, more: Mapping[str, object]) -> LoadedPlan:
     if not pair.kind.traits.has_own_optimizer:
         settings["train.optimizer"] = "sgd"
     config = with_settings(RunConfig(), {**settings, "score.scorer": "random", **more})
-    return prepare(config, Path())
+    return on_cpu(config, partial(gathered, data_dir=Path(), say=unheard), None)
 
 
 def _on(device: torch.device, plan: LoadedPlan, more: Mapping[str, object] = {}) -> LoadedPlan:
     """Returns a copy of a run on a device that has not been checked, with other settings."""
     config = with_settings(plan.config, more)
-    return dataclasses.replace(plan, config=config, _placement=Placement(device))
+    return dataclasses.replace(plan, config=config, placement=Placement(device))
 
 
 def _steps(plan: LoadedPlan) -> tuple[Cohort, Tensor]:
@@ -267,7 +267,7 @@ def with_room(plan: LoadedPlan, count: int) -> LoadedPlan:
         hint = f"`--batch-size {fitting}` fits"
         if not fitting:
             hint = "no batch fits, so free its memory, or use fewer nodes or smaller images"
-    return dataclasses.replace(plan, _placement=without_gpu(config, problem, hint))
+    return dataclasses.replace(plan, placement=without_gpu(config, problem, hint))
 
 
 def _fits(plan: LoadedPlan, count: int, batch: int) -> bool:

@@ -36,13 +36,11 @@ from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.overlay.group_file import history_of
-from p2pgan.plan import own_step
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
+from p2pgan.plan.gpus import ON_CPU, Placement
 from p2pgan.plan.inheritance import earlier_config
-from p2pgan.plan.own_step import LossScoring
-from p2pgan.plan.placement import Placement, placement_of
 from p2pgan.plan.plan import Plan
-from p2pgan.plan.scoring import Scoring
+from p2pgan.plan.scoring import LossScoring, Scoring
 from p2pgan.plan.slots import moves_of
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
@@ -71,7 +69,7 @@ class LoadedPlan(Plan):
     """Each node's data stream, if a `Task` trains on data that the program passed in."""
     local_states: dict[str, Callable[[], bytes]] = field(default_factory=dict, repr=False)
     """How to get each node's local state of a `Task`. The latest `cohort` of a node sets it."""
-    _placement: Placement | None = field(default=None, kw_only=True, repr=False)
+    placement: Placement = field(default=ON_CPU, kw_only=True, repr=False)
     """Where it computes. `config.device` stays as it was given, so that a stored run can move."""
 
     def local_state(self, node: str) -> bytes:
@@ -143,11 +141,7 @@ class LoadedPlan(Plan):
     @property
     def device(self) -> torch.device:
         """The device that holds the networks; with several GPUs, torch's current one."""
-        return self._place.device
-
-    @property
-    def _place(self) -> Placement:
-        return self._placement or placement_of(self.config)
+        return self.placement.device
 
     @property
     def machine(self) -> Hardware:
@@ -322,8 +316,6 @@ class LoadedPlan(Plan):
 
     def _task(self, nodes: Sequence[str]) -> Task | None:
         """Returns the special training step that the model needs; `None` for the standard one."""
-        if self.model.step == "own":
-            return own_step.step_of(self, nodes)
         if self.model.step:
             return ModuleGame(game_of(self.config.train))
         return self.model.family.task(self.setup(nodes)) if self.model.sites else None
@@ -446,11 +438,7 @@ class LoadedPlan(Plan):
     @cached_property
     def scoring(self) -> Scoring:
         """The object that computes this run's metrics, such as FID, for its kind of model."""
-        kind = LossScoring if self.model.objective else Scoring
-        if self.model.step == "own":
-            own = own_step
-            kind = own.MetricScoring if self.model.objective else own.SampleScoring
-        return kind(
+        return self._scoring_class()(
             plan=replace(self),  # a copy: a reference cycle would keep the images alive
             dataset=self.dataset,
             whole=self.whole,
@@ -459,6 +447,9 @@ class LoadedPlan(Plan):
             privacy_seed=self._privacy_seed,
             device=self.device,
         )
+
+    def _scoring_class(self) -> type[Scoring]:
+        return LossScoring if self.model.objective else Scoring
 
     def load_scorer(self) -> None:
         """Loads any scorer now, so that a lack of its weights stops the run before it begins."""

@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple, cast
 
 import numpy as np
 import torch
@@ -35,18 +35,10 @@ from p2pgan.gan.modules.task_network import TaskLayer, layer_of, numbers_of
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.pixels import as_inputs, to_float
 from p2pgan.plan.images import dealt
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.reading import held_images
-from p2pgan.plan.scoring import JUDGED_IMAGES, Scoring
-from p2pgan.seeds import EVERYONE, stream
-from p2pgan.types import Net
+from p2pgan.plan.scoring import AT_ONCE, LossScoring, Scoring
 from p2pgan.user_code import blamed
-
-if TYPE_CHECKING:
-    from p2pgan.plan.loaded import LoadedPlan
-
-
-AT_ONCE: Final = 500
-"""The number of examples that are scored in one pass."""
 
 TRIED: Final = 7
 """The number of examples on which the loss is tested before training."""
@@ -152,88 +144,6 @@ def completed(model: Model, config: RunConfig) -> Model:
     return model.completion.from_data(inputs)
 
 
-class LossScoring(Scoring):
-    """Scores a non-GAN network, such as a classifier, by its mean loss and its accuracy.
-
-    The result reuses the fields for GANs: `fid` holds the loss, and `ms` the accuracy.
-    """
-
-    def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
-        """Returns loss and accuracy on the node's own test examples, or else the common ones."""
-        data = self.dataset
-        is_common = node not in self.tests and not self.plan.model.outline
-        key = vector_P.detach().cpu().numpy().tobytes() if is_common else None
-        if key in self._latest:
-            return self._latest[key]
-        own = self.tests.get(node, np.arange(len(data.test_images)))
-        chosen = stream(self._seed, EVERYONE, "scores").permutation(own)[: self._samples]
-        scores = self._tested(vector_P, data.test_images[chosen], data.held_out_targets[chosen])
-        if key is not None:
-            self._latest.clear()
-            self._latest[key] = scores
-        return scores
-
-    @cached_property
-    def _latest(self) -> dict[bytes, Scores]:
-        """The latest scores of a built-in network on the common test examples, by its weights.
-
-        Under a coordinator, all nodes of a simulation hold the same network.
-        """
-        return {}
-
-    def vote(self, vector_P: Tensor, voter: str) -> float:
-        """Returns a network's loss on the training data of `voter`; infinity if it has diverged."""
-        chosen = stream(self._seed, voter, "judgement").permutation(self.shards[voter])
-        chosen, data = chosen[:JUDGED_IMAGES], self.dataset
-        loss = self._tested(vector_P, data.images[chosen], data.training_targets[chosen]).fid
-        return loss if math.isfinite(loss) else math.inf
-
-    def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """Rates a network by 1 / its loss on the node's training data, so higher is better."""
-        if net == "D":
-            return 1.0
-        loss = self.vote(vector_P, node)
-        return 1 / loss if loss > 0 else math.inf
-
-    @cached_property
-    def real_scores(self) -> Scores:
-        """A placeholder with NaN scores, since only GANs have a baseline from real images."""
-        return Scores(math.nan, math.nan, min(self._samples, len(self.dataset.test_images)))
-
-    @property
-    def sums_bytes(self) -> int:
-        return 0
-
-    def gives_sums(self, node: str) -> bool:
-        return False
-
-    @cached_property
-    def sampled_nodes(self) -> Sequence[str]:
-        return ()
-
-    def _tested(self, vector_P: Tensor, inputs: np.ndarray, targets: np.ndarray) -> Scores:
-        model, count, loss, right = self.plan.model, len(inputs), 0.0, 0.0
-        assert model.objective is not None
-        if model.objective.classifies and (targets < 0).any():  # the loss ignores these examples
-            inputs, targets = inputs[targets >= 0], targets[targets >= 0]
-            if not (count := len(inputs)):
-                return Scores(math.nan, math.nan, 0)
-        views = model.generator.views(vector_P[None].to(self.device, copy=True))
-        for start in range(0, count, AT_ONCE):
-            x, wanted = (
-                torch.from_numpy(part[start : start + AT_ONCE]).to(self.device)
-                for part in (inputs, targets)
-            )
-            with torch.no_grad():
-                x = as_inputs(x).view(1, -1, *model.image_shape)
-                y = model.generator.apply(views, x, training=False)[0]
-                if not y.isfinite().all():
-                    return Scores(math.nan, math.nan, count)
-                loss += float(model.objective.value(y, wanted)) * len(y)
-            right += int((y.argmax(1) == wanted).sum()) if model.objective.classifies else math.nan
-        return Scores(loss / count if math.isfinite(loss) else math.nan, right / count, count)
-
-
 class Batch(NamedTuple):
     """A batch for a task, with its number of examples."""
 
@@ -331,7 +241,7 @@ def _metrics(
     Each is the mean over the node's held-out examples or, without `is_held_out`, its training
     examples. They come from the task's `evaluate`, or else from `step` on a temporary copy.
     """
-    plan = cast("LoadedPlan", scoring.plan)
+    plan = cast(LoadedPlan, scoring.plan)
     model = with_local(plan.model, plan.local_state(node))
     layer, device = layer_of(model), scoring.device
     values = [view[0] for view in model.generator.views(vector_P[None].to(device))]
@@ -414,3 +324,17 @@ class MetricScoring(LossScoring):
         metrics, _ = _metrics(self, vector_P, voter, is_held_out=False)
         loss = _loss_in(metrics, self.plan.model.place)
         return loss if math.isfinite(loss) else math.inf
+
+
+class TaskPlan(LoadedPlan):
+    """A run in which a user's `Task` trains and scores the nodes."""
+
+    def _task(self, nodes: Sequence[str]) -> OwnStep:
+        return step_of(self, nodes)
+
+    def _scoring_class(self) -> type[Scoring]:
+        return MetricScoring if self.model.objective else SampleScoring
+
+
+def plan_class(model: Model) -> type[LoadedPlan]:
+    return TaskPlan if model.step == "own" else LoadedPlan

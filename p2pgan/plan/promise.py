@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from p2pgan.config.model_kind import model_kind
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import is_file, write_atomic
-from p2pgan.plan.guarantee import NAME, Guarantee, has_open_start, promised, stored
+from p2pgan.guarantee import NAME, Guarantee, described, has_open_start, stored, unit_in
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.reading import has_secrets
@@ -28,6 +28,20 @@ _ROUNDING: Final = 1e-6
 """The relative amount by which two machines may differ in the same ε."""
 
 
+def promised(plan: LoadedPlan, node: str | None = None) -> Guarantee | None:
+    """Returns the guarantee for the images of `node`, or by default of all nodes of `plan`.
+
+    The result is `None` without differential privacy, and for a process without training images.
+    """
+    config, nodes = plan.config, [node] if node else [*plan.shards]
+    if not config.privacy.is_on or not nodes or not plan.shards.keys() >= {*nodes}:
+        return None
+    epsilon = plan.price.epsilon(min(map(plan.units, nodes)), config.iterations)
+    if not plan.price.is_once:  # steps that are repeated after a crash may use the whole budget
+        epsilon = config.privacy.budget or epsilon
+    return described(config, epsilon, unit_in(config, plan.dataset))
+
+
 def recorded(plan: LoadedPlan, node: str | None, directory: RunDirectory) -> Guarantee | None:
     """Records a start of `node`, or with `None` of a whole simulation, and returns its guarantee.
 
@@ -35,7 +49,7 @@ def recorded(plan: LoadedPlan, node: str | None, directory: RunDirectory) -> Gua
     """
     folder = directory.path if node is None else directory.checkpoint(node).parent
     guarantee = recorded_in(folder, plan, node)
-    if node is not None or not resumes_with_any_split(directory, plan):
+    if node is not None or not resumes_with_any_split(directory, plan.config):
         record_split(plan, node, directory)
     return guarantee
 
@@ -54,7 +68,7 @@ def recorded_in(folder: Path, plan: LoadedPlan, node: str | None) -> Guarantee |
     asked, kept = promised(plan, node), stored(folder)
     if asked is None:
         return None
-    earlier = continued(asked, folder, plan)
+    earlier = continued(asked, folder, plan.config)
     if not (kept or earlier) and has_open_start(folder / "events.jsonl"):
         raise ConfigError(
             message="this run began without differential privacy, and a restart cannot protect "

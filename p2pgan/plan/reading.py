@@ -6,9 +6,8 @@ from dataclasses import replace
 import msgspec
 
 from p2pgan.config.model_kind import model_kind
-from p2pgan.config.run import RunConfig
-from p2pgan.config.training import SiteConfig
-from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
+from p2pgan.config.run import RunConfig, asks_for_limit
+from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, SITES, is_public
 from p2pgan.data.memory import MemoryImages, held, is_held
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import is_single, task_of
@@ -28,16 +27,6 @@ def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
     return channels, height, width
 
 
-def has_own(config: RunConfig) -> bool:
-    """Whether each node has a separate data set, rather than a shard of a common one."""
-    return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
-
-
-def is_public(config: RunConfig) -> bool:
-    """Whether a run trains on a built-in data set."""
-    return config.dataset in DATASETS and config.data is None
-
-
 def has_secrets(config: RunConfig) -> bool:
     """Whether a run protects a user's images by differential privacy."""
     return config.privacy.is_on and not is_public(config)
@@ -46,12 +35,6 @@ def has_secrets(config: RunConfig) -> bool:
 def can_stretch(config: RunConfig) -> bool:
     """Whether `site.aspect` applies: a built-in generator learns a user's images."""
     return not (is_public(config) or is_own(config.model or "") or is_single(config.model))
-
-
-def asks_for_limit(config: RunConfig) -> bool:
-    """Returns whether the settings ask for `site.min_patients`, whatever the run trains."""
-    is_changed = config.site.min_patients != SiteConfig().min_patients
-    return is_changed or config.site.small_groups != "auto"
 
 
 def patient_limit(config: RunConfig) -> int:

@@ -15,7 +15,7 @@ from p2pgan.config.image_form import SQUARE
 from p2pgan.config.model_kind import TRAITS, model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import EFFICIENTNET, RANDOM
-from p2pgan.config.toml import value_of
+from p2pgan.config.toml import value_of, with_settings
 from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import fitting_site_model, is_single, model
@@ -24,7 +24,8 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.plan import compatibility
 from p2pgan.plan.compatibility import Conflict
 from p2pgan.plan.components import Choices, Clock
-from p2pgan.plan.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, with_settings
+from p2pgan.plan.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found
+from p2pgan.plan.gathering import check_images
 from p2pgan.plan.inheritance import (
     check_fits,
     earlier_config,
@@ -34,7 +35,6 @@ from p2pgan.plan.inheritance import (
     renames_classes,
     with_new_classes,
 )
-from p2pgan.plan.prepare import check_images
 from p2pgan.plan.reading import (
     NoLargeClassError,
     can_stretch,

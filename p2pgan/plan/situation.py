@@ -15,7 +15,7 @@ from p2pgan.config.model_kind import TRAITS, Family, model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
 from p2pgan.config.training import SamplesConfig
-from p2pgan.data.datasets import FOLDER, SITES, kind_of
+from p2pgan.data.datasets import FOLDER, SITES, is_public, kind_of
 from p2pgan.data.surveys import Survey, why_no_classes
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.model import Model
@@ -24,9 +24,9 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
+from p2pgan.plan.gathering import with_model
 from p2pgan.plan.inheritance import earlier_config
-from p2pgan.plan.prepare import device_of, with_model
-from p2pgan.plan.reading import is_public
+from p2pgan.plan.placement import device_of
 from p2pgan.plan.systems import system_of
 
 Way = Literal["all nodes", "daemon"]

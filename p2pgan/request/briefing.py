@@ -13,10 +13,10 @@ from typing import Final
 from p2pgan import image_product
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.data.datasets import has_own
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.promise import notice
-from p2pgan.plan.reading import has_own
 from p2pgan.record.verdict import too_short
 from p2pgan.request.traffic_formulas import communication
 from p2pgan.results.gaps import shortness

@@ -17,8 +17,8 @@ import msgspec
 
 from p2pgan import image_product
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.model import Network
-from p2pgan.gan.models import OWN_MODELS, model
+from p2pgan.gan.model import OWN_MODELS, Network
+from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import Family, algorithm
 from p2pgan.plan.plan import for_classes, model_of
 from p2pgan.record.traffic import Prediction

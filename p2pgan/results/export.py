@@ -32,9 +32,9 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.exports import describes, encode, plain_generator, usage
 from p2pgan.gan.modules.model import has
 from p2pgan.gan.sampler import Sampler, Shares, array_values, even_shares, pairs, unknown_classes
+from p2pgan.guarantee import ELSEWHERE
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.fingerprint import digest_of
-from p2pgan.plan.guarantee import ELSEWHERE
 from p2pgan.plan.inheritance import earlier_iterations
 from p2pgan.plan.slots import follow_names
 from p2pgan.record.rundir import to_json

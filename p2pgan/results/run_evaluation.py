@@ -22,7 +22,7 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.paths import data_dir, remembered
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.prepare import device_of
+from p2pgan.plan.placement import device_of
 from p2pgan.plan.splits import stored_splits
 from p2pgan.record.scores import score_statistics
 from p2pgan.results.evaluation import Memorisation, dice_document, memorisation, utility
@@ -219,7 +219,9 @@ def split_doubt(run: Run, node: str, data: Dataset, *, is_given: bool = False) -
         return ""
     if not (stored := stored_splits(run.directory)):
         plan = _plan_of(run, node) if has_proof(run.directory) else None
-        if plan is None or not trains_on_the_same(run.directory, plan):
+        if plan is None or not trains_on_the_same(
+            run.directory, plan.config, plan.overlay, plan.dataset, plan.shards.values()
+        ):
             return UNKNOWN
         stored = [*plan.dataset.splits]
     doubts = {_doubt(split, stored, is_given=is_given) for split in data.splits}

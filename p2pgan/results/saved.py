@@ -27,8 +27,8 @@ from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, about_of, diverged, load, with_local
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.latents import images
-from p2pgan.gan.model import Model
-from p2pgan.gan.models import OWN_MODELS, as_stored
+from p2pgan.gan.model import OWN_MODELS, Model
+from p2pgan.gan.models import as_stored
 from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.sampler import Sampler, array_values, stretched
 from p2pgan.gan.scoring.quality import Quality

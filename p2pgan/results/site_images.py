@@ -8,13 +8,13 @@ from msgspec.structs import replace as replace_settings
 
 from p2pgan import image_product
 from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import OWN, Dataset, RunImages, kind_of
+from p2pgan.data.datasets import OWN, Dataset, RunImages, has_own, kind_of
 from p2pgan.errors import DataError
 from p2pgan.gan.scoring.utility import Labels
 from p2pgan.paths import remembered
 from p2pgan.plan.images import shared_images
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.reading import has_own, patient_limit
+from p2pgan.plan.reading import patient_limit
 from p2pgan.plan.splits import stored_splits
 from p2pgan.results.saved import Run
 from p2pgan.text.notes import Say

@@ -6,12 +6,12 @@ from typing import Any
 
 import msgspec
 
+from p2pgan import guarantee
 from p2pgan.data.datasets import DATASETS
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.files import is_file
 from p2pgan.gan.privacy import epsilon
-from p2pgan.plan import guarantee
-from p2pgan.plan.guarantee import Guarantee, Unit
+from p2pgan.guarantee import Guarantee, Unit
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import training_images
 from p2pgan.stored.privacy import logged_epsilon, unrecorded

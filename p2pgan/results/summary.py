@@ -18,9 +18,9 @@ from p2pgan.data.partition import unheld
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.scoring.quality import Manifold, Quality
 from p2pgan.gan.scoring.scores import activations
+from p2pgan.guarantee import in_directory
 from p2pgan.mixing.averaging import consensus_of
 from p2pgan.pixels import to_float
-from p2pgan.plan.guarantee import in_directory
 from p2pgan.plan.images import site_names
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan

@@ -16,7 +16,7 @@ from p2pgan.config.toml import read_tables
 from p2pgan.data.datasets import DATASETS, OWN
 from p2pgan.errors import RecordError
 from p2pgan.gan.privacy import epsilon
-from p2pgan.plan.guarantee import (
+from p2pgan.guarantee import (
     LEDGER,
     Guarantee,
     Unit,
@@ -28,7 +28,6 @@ from p2pgan.plan.guarantee import (
     stored,
     unit_of,
 )
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Scores
 from p2pgan.stored.settings import FORMAT, revision_of
@@ -46,30 +45,31 @@ _OPEN_STARTS: Final = "all that this node has learned and sent while differentia
 _OF_THE_SEED: Final = "anyone who knows the seed of a simulation, which has drawn its noise"
 
 
-def continued(asked: Guarantee, folder: Path, plan: LoadedPlan) -> Guarantee | None:
+def continued(asked: Guarantee, folder: Path, config: RunConfig) -> Guarantee | None:
     """Returns what a start can promise, given what an earlier version has released in this run.
 
     The result is `None` if no such version has released anything.
 
     Args:
-        asked: the guarantee of a new run with the settings of `plan`.
+        asked: the guarantee of a new run with the settings `config`.
         folder: that of a node, or of a whole simulation.
     """
     revision = _revision(folder)
     if revision == FORMAT:
         return None
+    is_once = model_kind(config.model).traits.is_private
     spent, record = read_ledger(folder / LEDGER), stored(folder)
     if record is None and revision <= 4:
         cost = epsilon(spent, asked.delta) if spent else asked.epsilon
-        cost = cost if plan.price.is_once else max(cost, asked.epsilon)
+        cost = cost if is_once else max(cost, asked.epsilon)
         log = folder / "events.jsonl"
-        record = _limited(plan.config, cost, _logged_unit([log], asked.unit), revision)
+        record = _limited(config, cost, _logged_unit([log], asked.unit), revision)
         return record.limited(_OPEN_STARTS) if has_open_start(log) else record
     if record is None:
         return None
     if is_weaker_unit(record.unit, asked.unit):  # today's larger unit cannot cover what has left
         asked = replace(asked, unit=record.unit)
-    if plan.price.is_once and spent and revision <= 4:  # it sends its first statistics again
+    if is_once and spent and revision <= 4:  # it sends its first statistics again
         asked = replace(asked, epsilon=record.epsilon)
     return asked
 

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.plan.guarantee import Guarantee, weakest
+from p2pgan.guarantee import Guarantee, weakest
 from p2pgan.stored.studies import RECORD, study_in
 
 OTHER_ENTRIES: Final = (RECORD,)

@@ -6,6 +6,7 @@ proof: its saved state has a digest of the training images.
 
 import hashlib
 import json
+from collections.abc import Iterable
 from contextlib import suppress
 from zipfile import BadZipFile, ZipFile
 
@@ -13,10 +14,11 @@ import numpy as np
 from msgspec.structs import replace
 
 from p2pgan.config.model_kind import model_kind
-from p2pgan.config.run import RunConfig
+from p2pgan.config.run import RunConfig, asks_for_limit
 from p2pgan.config.toml import read_tables
-from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.reading import asks_for_limit, has_own, is_public
+from p2pgan.data.datasets import Dataset, has_own, is_public
+from p2pgan.overlay.graph import Overlay
+from p2pgan.pixels import Indices
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.stored.settings import FORMAT, revision_of
 
@@ -40,26 +42,32 @@ def has_proof(directory: RunDirectory) -> bool:
     return directory.state.is_file()
 
 
-def trains_on_the_same(directory: RunDirectory, plan: LoadedPlan) -> bool:
-    """Returns whether `plan` is shown to have exactly the training images of the stored run."""
-    if resumes_with_any_split(directory, plan):  # the digest may be that of a later start
+def trains_on_the_same(
+    directory: RunDirectory,
+    config: RunConfig,
+    overlay: Overlay,
+    data: Dataset,
+    shards: Iterable[Indices],
+) -> bool:
+    """Returns whether the `shards` of `data` are shown to be the stored run's training images."""
+    if resumes_with_any_split(directory, config):  # the digest may be that of a later start
         return False
-    digest = hashlib.sha256(repr(plan.overlay.neighbor_indices()).encode())
-    for array in (*plan.shards.values(), plan.dataset.images, plan.dataset.labels):
+    digest = hashlib.sha256(repr(overlay.neighbor_indices()).encode())
+    for array in (*shards, data.images, data.labels):
         digest.update(np.ascontiguousarray(array).data)
     with suppress(OSError, BadZipFile, KeyError, ValueError), ZipFile(directory.state) as archive:
         return bool(json.loads(archive.read("head"))["data"] == digest.hexdigest())
     return False
 
 
-def resumes_with_any_split(directory: RunDirectory, plan: LoadedPlan) -> bool:
+def resumes_with_any_split(directory: RunDirectory, config: RunConfig) -> bool:
     """Returns whether a simulation goes on although today's reader splits its images differently.
 
     That is so for a private mixture of revision 4 or less. Its state holds the statistics that it
     has released, and it never releases others, so the images serve only for scores.
     """
-    path = directory.run_toml
-    return plan.price.is_once and path.is_file() and revision_of(read_tables(path)) <= 4
+    path, is_mixture = directory.run_toml, model_kind(config.model).traits.is_private
+    return is_mixture and path.is_file() and revision_of(read_tables(path)) <= 4
 
 
 def other_cause(directory: RunDirectory) -> str:

@@ -9,6 +9,7 @@ import tomli_w
 import torch
 
 import p2pgan
+from p2pgan.api.resuming import Resumed, resumed
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import merge, nested
 from p2pgan.errors import CheckpointError, ConfigError
@@ -18,7 +19,6 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import versions
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.request.planning import Resumed, resumed
 from p2pgan.sim.virtual.replay import check_same
 from p2pgan.system.signals import Interrupt
 from tests.sites import write_shaded
@@ -175,7 +175,7 @@ def test_a_change_that_affects_rounding_is_pointed_out(tmp_path):
 
 
 def test_a_resume_after_an_upgrade_does_not_promise_the_same_training(tmp_path, monkeypatch):
-    monkeypatch.setattr("p2pgan.request.planning.versions", lambda: versions() | {"p2pgan": "99"})
+    monkeypatch.setattr("p2pgan.api.resuming.versions", lambda: versions() | {"p2pgan": "99"})
     (note,) = reopened(tmp_path, {}).notes
     assert note.endswith("start: p2pgan; it may train differently")
 
@@ -217,7 +217,7 @@ def test_daemons_do_not_resume_as_a_simulation(tmp_path):
 @pytest.mark.filterwarnings("ignore::UserWarning")
 def test_a_refusal_without_advice_of_its_own_ends_with_the_new_run(tmp_path, monkeypatch):
     refusal = p2pgan.DataError(message="the table is empty", at="site.labels")
-    monkeypatch.setattr("p2pgan.request.planning.prepared", Mock(side_effect=refusal))
+    monkeypatch.setattr("p2pgan.api.resuming.prepared", Mock(side_effect=refusal))
     old = Resumed(RunDirectory(tmp_path), RunConfig(), "lockstep", is_over=False, notes=[])
     with pytest.raises(p2pgan.DataError, match=r"start a new run with `--from [^`]*`\)$"):
         old.start("lockstep")

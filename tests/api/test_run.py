@@ -15,7 +15,7 @@ from p2pgan.api import run as runs
 from p2pgan.api.simulation import with_warnings
 from p2pgan.cli.app import app
 from p2pgan.errors import ConfigError, RecordError
-from p2pgan.gan.models import OWN_MODELS
+from p2pgan.gan.model import OWN_MODELS
 from tests.api.given import QUICK, pair, pixels
 from tests.cli.saved_runs import CLASSES, initial, save_run
 

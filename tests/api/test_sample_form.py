@@ -12,12 +12,11 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import told_settings
+from p2pgan.config.toml import told_settings, with_settings
 from p2pgan.daemon.joining import settings_of
 from p2pgan.daemon.start.other_sites import _introduction, _of_running, _surveys
 from p2pgan.errors import ConfigError
 from p2pgan.images.surveying import surveys_of
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import decode, encode

@@ -10,11 +10,10 @@ import pytest
 from PIL import Image
 
 from p2pgan.cli.app import main
-from p2pgan.config.toml import to_tables
+from p2pgan.config.toml import to_tables, with_settings
 from p2pgan.gan.models import BUILT_IN
 from p2pgan.plan import compatibility
-from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.prepare import with_model
+from p2pgan.plan.gathering import with_model
 from p2pgan.record import verdict
 from p2pgan.request.sources import Sources
 from tests.docs.parsing import leaf_commands

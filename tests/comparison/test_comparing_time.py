@@ -9,9 +9,9 @@ from p2pgan.comparison.comparing import checked_minutes, length_line, shortness_
 from p2pgan.comparison.directory import Cell, Manifest
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.models import model
-from p2pgan.plan.defaults import with_settings
 from p2pgan.request.briefing import Forecast
 from p2pgan.request.time_limit import length_in_processor_time
 

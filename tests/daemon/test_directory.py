@@ -14,7 +14,7 @@ import pytest
 
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import to_toml
+from p2pgan.config.toml import to_toml, with_settings
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.daemon.directory import (
     find_run,
@@ -29,7 +29,6 @@ from p2pgan.daemon.earlier import is_locked
 from p2pgan.daemon.up.forks import warm_up
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.overlay import files as overlay_files
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, note_withdrawal
 from p2pgan.record.schema import NodeStarted

@@ -7,10 +7,10 @@ import pytest
 import torch
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.daemon.directory import _write_run_toml
 from p2pgan.daemon.earlier import set_aside
 from p2pgan.gan.checkpoint import Checkpoint, save
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.fingerprint import fingerprint_of
 from p2pgan.plan.inheritance import earlier_iterations
 from p2pgan.record.rundir import RunDirectory, earlier_name, earlier_runs

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.daemon import joining
-from p2pgan.gan.models import OWN_MODELS
+from p2pgan.gan.model import OWN_MODELS
 from tests.api.given import QUICK, pair
 from tests.ports import free_addresses
 

@@ -21,7 +21,7 @@ from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
 from p2pgan.gan.losses import OWN_LOSSES
-from p2pgan.gan.models import OWN_MODELS
+from p2pgan.gan.model import OWN_MODELS
 from p2pgan.mixing.algorithms import OWN_ALGORITHMS
 from p2pgan.mixing.robust import OWN_RULES
 from tests.daemon.forked import DEADLINE_S, Forked

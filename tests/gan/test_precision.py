@@ -6,11 +6,10 @@ import torch
 
 import p2pgan
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import common_settings, told_settings
+from p2pgan.config.toml import common_settings, told_settings, with_settings
 from p2pgan.gan import hardware
 from p2pgan.gan.hardware import cores, products_in
 from p2pgan.plan import device_check
-from p2pgan.plan.defaults import with_settings
 from tools.studies.precision import Bfloat16ByRounding
 
 

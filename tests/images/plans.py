@@ -1,7 +1,7 @@
 """Prepares small runs of site models with their default settings."""
 
 from p2pgan.config.run import RunConfig
-from p2pgan.plan.defaults import with_settings
+from p2pgan.config.toml import with_settings
 from p2pgan.plan.prepare import prepare
 from tools.defaults import best_settings
 

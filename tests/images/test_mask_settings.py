@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import told_settings
+from p2pgan.config.toml import told_settings, with_settings
 from p2pgan.daemon.start.node_options import NodeOptions, Role
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.data.datasets import Dataset, labels_shown
@@ -19,7 +19,6 @@ from p2pgan.images.example_sites import drawn_shapes
 from p2pgan.images.min_patients import census_of, protected
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.generate import generate
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.resolver import resolve
 from p2pgan.plan.situation import Situation

@@ -9,11 +9,11 @@ from PIL import Image
 
 from p2pgan.api.new_settings import settings_of_new_run
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError, P2PGanError
 from p2pgan.images.checking import checked, report_lines
 from p2pgan.images.min_patients import protected, trained_classes
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.reading import NoLargeClassError
 from p2pgan.request.planning import Daemon, Request, choose_settings

@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.errors import DataError
 from p2pgan.images.reading.rules import ChoiceError
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from tests.images.reading.formats import dicom, picture
 from tools.defaults import best_settings

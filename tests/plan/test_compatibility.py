@@ -7,13 +7,12 @@ from typing import get_args
 import pytest
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import keys
+from p2pgan.config.toml import keys, with_settings
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS, TRAITS, algorithm
 from p2pgan.plan import compatibility
 from p2pgan.plan.compatibility import Conflict
 from p2pgan.plan.components import PROPERTIES, Choices, Clock, features, readers
-from p2pgan.plan.defaults import with_settings
 
 
 def configured(settings):

@@ -9,10 +9,9 @@ import torch
 
 import p2pgan
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import merge, nested
+from p2pgan.config.toml import merge, nested, with_settings
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.plan import compatibility
-from p2pgan.plan.defaults import with_settings
 
 pytestmark = pytest.mark.slow
 

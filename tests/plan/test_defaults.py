@@ -7,12 +7,12 @@ import pytest
 from PIL import Image
 
 import p2pgan
-from p2pgan.config.toml import config_from, flat, merge, nested, to_tables
+from p2pgan.config.toml import config_from, flat, merge, nested, to_tables, with_settings
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring import dino, resnet
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.node.roles import check_algorithm
-from p2pgan.plan.defaults import KEYS, with_settings
+from p2pgan.plan.defaults import KEYS
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.resolver import fetch_model_weights, resolve
 from p2pgan.plan.situation import Situation

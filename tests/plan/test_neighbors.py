@@ -10,12 +10,12 @@ from PIL import Image
 
 import p2pgan
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.gan.privacy import PrivacyTerms
 from p2pgan.images.mixture import release
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.plan import guarantee
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
+from p2pgan.plan.promise import promised
 from tools.defaults import best_settings
 
 SETTINGS = {"size": 8, "site.color": "gray", "classes": ["common", "rare"], "privacy.epsilon": 9}
@@ -130,8 +130,8 @@ def test_one_more_unit_changes_one_training_unit_and_no_setting(tmp_path, form, 
         fewer, more = plans
         assert fewer.config == more.config
         assert fewer.config.privacy.from_images == ()
-        assert guarantee.promised(fewer) == guarantee.promised(more)
-        assert guarantee.promised(more).unit == unit
+        assert promised(fewer) == promised(more)
+        assert promised(more).unit == unit
         assert not units_of(fewer) - units_of(more), seed
         assert (units_of(more) - units_of(fewer)).total() <= 1, seed  # 0 if it is held out
 

@@ -16,7 +16,7 @@ from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.players import Adam
 from p2pgan.images.joint.critic import Critic
-from p2pgan.plan import device_check, placement
+from p2pgan.plan import device_check, gpus
 from p2pgan.plan.placement import placement_of, spread_lines
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, records_of
@@ -71,7 +71,7 @@ def test_a_faulty_gpu_is_left_by_auto_and_refused_by_name(kind, name):
         with pytest.raises(ConfigError, match="failed its check") as caught:
             prepare(config(kind), Path())
     assert plan.device.type == "cpu"
-    assert plan._place.lines()[0].startswith(f"warning: the GPU {kind}:0 has failed")
+    assert plan.placement.lines()[0].startswith(f"warning: the GPU {kind}:0 has failed")
     assert caught.value.at == f"--device {kind}"
 
 
@@ -171,7 +171,7 @@ def test_a_run_without_progress_still_warns_of_a_faulty_gpu():
 
 @pytest.mark.parametrize(("has_cuda", "words"), [(False, "without CUDA"), (True, "driver")])
 def test_an_unused_nvidia_card_is_explained(monkeypatch, has_cuda, words):
-    monkeypatch.setattr(placement.shutil, "which", lambda name: name)
+    monkeypatch.setattr(gpus.shutil, "which", lambda name: name)
     monkeypatch.setattr("torch.cuda.is_available", lambda: False)
     monkeypatch.setattr("torch.backends.cuda.is_built", lambda: has_cuda)
     assert words in placement_of(config()).lines()[0]

@@ -9,12 +9,12 @@ import pytest
 
 from p2pgan.config.exchange import ExchangeConfig, FederatedConfig, SplitConfig, SwapConfig
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import OverlayError
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.plan import classes_of, overlay_of
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.virtual.standin import stand_in

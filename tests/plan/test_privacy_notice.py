@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from p2pgan.config.run import RunConfig
-from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.guarantee import Guarantee
+from p2pgan.config.toml import with_settings
+from p2pgan.guarantee import Guarantee
 from p2pgan.plan.promise import notice
 
 

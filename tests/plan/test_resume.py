@@ -4,9 +4,9 @@ import pytest
 import tomli_w
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.errors import ConfigError
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.start import begin, check_budget, extend_daemons, extended, store, stored_config

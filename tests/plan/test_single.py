@@ -11,7 +11,7 @@ from torch import nn
 import p2pgan
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import ConfigError, DataError
-from p2pgan.plan import own_step
+from p2pgan.plan import scoring
 from tests.plan.experiments import experiment
 
 SHORT = {"model": "classifier-digits", "nodes": 3, "iterations": 40, "progress": False}
@@ -79,7 +79,7 @@ def test_targets_that_would_be_misread_are_refused(outputs, loss, targets, told)
 
 
 def test_a_network_that_favors_one_class_has_the_loss_and_accuracy_of_that_guess(monkeypatch):
-    monkeypatch.setattr(own_step, "AT_ONCE", 150)
+    monkeypatch.setattr(scoring, "AT_ONCE", 150)
     plan = experiment(model="classifier-digits", score=ScoreConfig(samples=500))
     vector = torch.zeros_like(plan.first_vectors["G"])
     vector[-1] = math.log(9)  # the last bias: half of the probability goes to the class 9

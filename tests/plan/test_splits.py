@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.errors import RecordError
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.splits import NAME, forget_split, record_split, stored_splits
 from p2pgan.record.rundir import RunDirectory

@@ -7,9 +7,8 @@ import pytest
 from PIL import Image
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from
+from p2pgan.config.toml import config_from, with_settings
 from p2pgan.gan.checkpoint import Checkpoint, load, save
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.start import attacks, begin, first_record, run_started
 from p2pgan.record.schema import Shard

@@ -7,10 +7,10 @@ import pytest
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.exchange import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.overlay.files import write
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.systems import system_of
 from tests.plan.experiments import experiment
 

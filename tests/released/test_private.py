@@ -14,11 +14,11 @@ import pytest
 import torch
 
 import p2pgan
+from p2pgan import guarantee
 from p2pgan.compression.formats import numbers
+from p2pgan.config.toml import with_settings
 from p2pgan.gan.privacy import epsilon
 from p2pgan.node.saving import Ledger
-from p2pgan.plan import guarantee
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.promise import recorded_in
 from p2pgan.plan.start import stored_config

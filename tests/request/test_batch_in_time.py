@@ -10,8 +10,8 @@ from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
 from p2pgan.comparison.comparing import timed
+from p2pgan.config.toml import with_settings
 from p2pgan.images.joint import critic
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.request.briefing import Forecast, brief
 from p2pgan.sim.lockstep.simulation import Simulation

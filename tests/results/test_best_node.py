@@ -6,12 +6,11 @@ import networkx as nx
 import pytest
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import to_toml
+from p2pgan.config.toml import to_toml, with_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.defaults import with_settings
 from p2pgan.record.schema import Scores
 from p2pgan.results.best_node import taken
 from p2pgan.results.saved import Run

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.gan.checkpoint import Checkpoint, save
-from p2pgan.plan.defaults import with_settings
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.conclusion import nodes_apart
 from p2pgan.sim.virtual.standin import stand_in

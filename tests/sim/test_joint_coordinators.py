@@ -5,6 +5,7 @@ import pytest
 import torch
 
 import p2pgan
+from p2pgan.api.resuming import resumed
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.size_table import SIZE_UNIT
 from p2pgan.images.joint import critic, md_gan_step
@@ -17,7 +18,6 @@ from p2pgan.node.work.md_gan import JointCriticWork, JointGeneratorWork
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Feedback
-from p2pgan.request.planning import resumed
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.types import COORDINATOR, NETS
 from tests.images.plans import SMALL, defaults_of

@@ -36,6 +36,7 @@ from p2pgan.overlay.resolve import resolve
 from p2pgan.paths import data_dir
 from p2pgan.pixels import to_float
 from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.placement import placement_of
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
@@ -211,6 +212,7 @@ def resampled(config: RunConfig) -> LoadedPlan:
         },
         model=model(config.model or ""),
         whole=dataset,
+        placement=placement_of(config),
     )
 
 

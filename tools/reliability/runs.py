@@ -11,11 +11,10 @@ import msgspec
 
 from p2pgan.config.daemon import MembershipConfig, Preset
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import flat, to_tables
+from p2pgan.config.toml import flat, to_tables, with_settings
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.paths import data_dir
-from p2pgan.plan.defaults import with_settings
 from tools.defaults import best_settings
 from tools.reliability.chaos import Chaos, chaos
 

@@ -24,12 +24,12 @@ import numpy as np
 from PIL import Image
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.data import datasets
 from p2pgan.errors import DataError, P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.images.loading import own_images
 from p2pgan.paths import data_dir
-from p2pgan.plan.defaults import with_settings
 from tools.defaults import best_settings
 from tools.studies.gossip import JUDGING, files_by_class
 

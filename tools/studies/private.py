@@ -21,10 +21,9 @@ from scipy.stats import beta
 
 import p2pgan
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import merge, nested
+from p2pgan.config.toml import merge, nested, with_settings
 from p2pgan.gan.scoring.utility import Accuracy, guesses, trained_classifier
 from p2pgan.paths import data_dir
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.results.evaluation import synthetic_set
 from p2pgan.results.saved import Run

@@ -151,7 +151,7 @@ def _train(path: Path) -> bool:
                 )
             admit(code.key, code.source)
         plan = prepared(PlannedRun(order.cell, order.config), Path(order.data_dir))
-        sys.stderr.writelines(f"{line}\n" for line in plan._place.lines())
+        sys.stderr.writelines(f"{line}\n" for line in plan.placement.lines())
         done = train(order.cell, plan, Path(order.data_dir), Path(order.out), on_step)
     return not done.summary["interrupted"]
 

@@ -12,7 +12,7 @@ import numpy as np
 
 from p2pgan.config.image_form import ANY, MEANING_KEYS
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, config_from, flat
+from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, config_from, flat, with_settings
 from p2pgan.daemon.network.keys import KEYS_FOLDER
 from p2pgan.data.datasets import DATASETS, OWN
 from p2pgan.data.surveys import Survey
@@ -31,14 +31,13 @@ from p2pgan.overlay.group_file import (
     settings_text,
 )
 from p2pgan.plan import compatibility
-from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.gathering import check_without_images
 from p2pgan.plan.inheritance import (
     cannot_change,
     check_unchanged,
     renames_classes,
     with_new_classes,
 )
-from p2pgan.plan.prepare import check_without_images
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.request.planning import Daemon, Request, choose_settings
 from p2pgan.request.sources import Sources

@@ -9,7 +9,15 @@ from typing import Any
 from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, told_form, value_of
+from p2pgan.config.toml import (
+    CODE_KEYS,
+    LOCAL_KEYS,
+    flat,
+    keys_without_code,
+    told_form,
+    value_of,
+    with_settings,
+)
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining
 from p2pgan.daemon.directory import (
@@ -56,10 +64,9 @@ from p2pgan.overlay.graph import composed
 from p2pgan.overlay.group_file import dials_out, is_group, listed_in, settings_in
 from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.paths import data_dir, remember, remembered
-from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.gathering import with_model
 from p2pgan.plan.inheritance import COMMON_KEYS
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.prepare import with_model
 from p2pgan.plan.situation import has_own_images
 from p2pgan.plan.start import start_of
 from p2pgan.record.rundir import RunDirectory
@@ -110,7 +117,7 @@ def _planned(request: Request, say: Say) -> tuple[LoadedPlan, Collection[str]]:
 def _brief(plan: LoadedPlan, node: str, say: Say, *, resumes: bool) -> None:
     """Tells the node's plan, and for a user's own images the expected time and traffic."""
     neighbors = neighbors_of(plan, roles.whole_overlay(plan), node)
-    for line in (*plan._place.lines(), plan_line(plan, node, neighbors)):
+    for line in (*plan.placement.lines(), plan_line(plan, node, neighbors)):
         say(line)
     if node in plan.shards and not resumes and plan.data_name not in DATASETS:
         for line in Forecast.of(plan, is_one_node=True).lines():

@@ -17,7 +17,7 @@ from p2pgan.config.image_form import ANY, MASK_KEYS, SQUARE, aspect_text, ratio_
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import RANDOM, SCORERS
-from p2pgan.config.toml import flat, tables_of, told_form
+from p2pgan.config.toml import flat, tables_of, told_form, with_settings
 from p2pgan.daemon import joining
 from p2pgan.daemon.meeting import READING_PATIENCE, Attendance
 from p2pgan.daemon.network.keys import Keyring, is_local
@@ -37,9 +37,8 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import listed_in
 from p2pgan.paths import data_dir
 from p2pgan.plan import compatibility
-from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.gathering import check_images, with_model
 from p2pgan.plan.plan import classes_of
-from p2pgan.plan.prepare import check_images, with_model
 from p2pgan.plan.reading import held_images, patient_limit, wants_masks
 from p2pgan.plan.resolver import resolve
 from p2pgan.plan.situation import Situation

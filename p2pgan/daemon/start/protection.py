@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from platformdirs import user_state_path
 
-from p2pgan import image_product
+from p2pgan import guarantee, image_product
 from p2pgan.compression.formats import words
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
@@ -25,7 +25,6 @@ from p2pgan.files import write_atomic
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.saving import Ledger
 from p2pgan.overlay.group_file import value_text
-from p2pgan.plan import guarantee
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.promise import SUMS_FILES
 from p2pgan.plan.situation import has_own_images

@@ -24,10 +24,11 @@ from p2pgan.daemon.up.children import ChildPlan, grace_s, guard
 from p2pgan.daemon.up.forks import warm_up
 from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.node.roles import whole_overlay
+from p2pgan.plan.gpus import Placement
 from p2pgan.plan.images import place_of
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_code.loading import sources_of
-from p2pgan.plan.placement import Placement, spread
+from p2pgan.plan.placement import spread
 from p2pgan.record.history import RunHistory
 from p2pgan.record.order import in_time
 from p2pgan.record.problems import is_lasting
@@ -307,7 +308,7 @@ class NodeProcesses:
     def _placements(self) -> list[Placement]:
         return spread(
             self.plan.config,
-            self.plan._place,
+            self.plan.placement,
             len(whole_overlay(self.plan).nodes),
         )
 

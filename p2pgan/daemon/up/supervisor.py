@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.daemon.directory import name_of, node_lock, resumed_config
 from p2pgan.daemon.network.keys import provide
 from p2pgan.daemon.up.forks import warm_up
@@ -25,7 +26,7 @@ from p2pgan.errors import P2PGanError, RecordError, TransportError
 from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
-from p2pgan.plan.defaults import on_one_machine, with_settings
+from p2pgan.plan.defaults import on_one_machine
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.placement import spread_lines
 from p2pgan.plan.prepare import prepare, prepare_all

@@ -23,6 +23,7 @@ from torch.overrides import TorchFunctionMode
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.losses import Objective
+from p2pgan.gan.model import OWN_MODELS
 from p2pgan.gan.model import Model as Built
 from p2pgan.gan.modules import preparing, task_network, trial
 from p2pgan.gan.modules.adapters import (
@@ -312,7 +313,7 @@ class _Reading:
         context.run(trial.TRIAL.set, self.trial)
         with torch.inference_mode(False), torch.enable_grad(), all_seeded(0):
             model = context.run(self._model)
-        return models.OWN_MODELS.add(model.name, model)
+        return OWN_MODELS.add(model.name, model)
 
     def _model(self) -> Built:
         code, value, others = self.code, called(self.code), []

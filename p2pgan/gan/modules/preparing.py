@@ -13,8 +13,7 @@ from torch.nn.modules.lazy import LazyModuleMixin
 from torch.utils._pytree import tree_map_only
 
 from p2pgan.errors import ConfigError
-from p2pgan.gan.model import Completion, Model
-from p2pgan.gan.models import OWN_MODELS
+from p2pgan.gan.model import OWN_MODELS, Completion, Model
 from p2pgan.gan.modules import trial
 from p2pgan.gan.modules.adapters import HOOKS, Adapter
 from p2pgan.gan.modules.copies import all_seeded, copy_of, in_training

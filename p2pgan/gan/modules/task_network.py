@@ -22,10 +22,9 @@ from torch.nn.parameter import is_lazy
 from torch.optim import Optimizer
 
 from p2pgan.errors import ConfigError
-from p2pgan.gan import models
 from p2pgan.gan.layers import Layer, Linear, Slot
 from p2pgan.gan.losses import Objective
-from p2pgan.gan.model import Init, Network
+from p2pgan.gan.model import OWN_MODELS, Init, Network
 from p2pgan.gan.model import Model as Built
 from p2pgan.gan.modules.adapters import Adapter
 from p2pgan.gan.modules.attributes import restore_module, saved_module
@@ -393,7 +392,7 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
     if lazy or old.entries == layer.entries or not old.entries:
         return new
     stored = named(old)
-    models.OWN_MODELS.add(stored.name, stored)
+    OWN_MODELS.add(stored.name, stored)
     return replace(new, others=(lambda: stored.name,))
 
 

@@ -17,7 +17,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.layers import Linear
 from p2pgan.gan.losses import Objective
-from p2pgan.gan.model import Completion, Model, Network
+from p2pgan.gan.model import OWN_MODELS, Completion, Model, Network
 from p2pgan.gan.modules import trial
 from p2pgan.gan.modules.copies import all_seeded
 from p2pgan.gan.modules.layer import ModuleLayer, ModuleNetwork, ModuleTraits
@@ -74,7 +74,7 @@ class _Untried:
             place=place,
         )
         model = replace(model, completion=Completion(self.from_data, self.from_outline))
-        models.OWN_MODELS.add(self.name, model)
+        OWN_MODELS.add(self.name, model)
         return model
 
     def from_data(self, inputs: Tensor | None) -> Model:
@@ -101,7 +101,7 @@ class _Untried:
         with torch.inference_mode(False), torch.enable_grad(), all_seeded(0):
             model = context.run(single_of, self.code, self.text_of, sends_frozen=False, form=form)
         model = replace(model, name=self.name)
-        models.OWN_MODELS.add(self.name, model)
+        OWN_MODELS.add(self.name, model)
         return model
 
     def from_outline(self, outline: Sequence[str]) -> Model:

@@ -19,6 +19,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.config.toml import with_settings
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.sampler import Sampler, masked_set
@@ -50,7 +51,6 @@ from p2pgan.gan.scoring.search import (
 from p2pgan.gan.scoring.utility import Labels
 from p2pgan.images.audit.copying import LOOKED_UP, CopyCheck
 from p2pgan.pixels import ImagesU8, to_float, to_uint8
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.results.evaluation import held_out_patients, synthetic_set
 from p2pgan.results.site_images import held_out_of, one_of_each

@@ -124,7 +124,7 @@ def opened(
                 message = f"cannot resume with {ranks} process(es): the run used {head.ranks}"
                 raise CheckpointError(message=message, at=at, hint="start as many as the run used")
             is_same = head.data == data_digest(plan)
-            if not (is_same or resumes_with_any_split(directory, plan)):
+            if not (is_same or resumes_with_any_split(directory, plan.config)):
                 message = (
                     "cannot resume: the images, their split among nodes or the overlay changed"
                     + other_cause(directory)

@@ -13,8 +13,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, config_from, read_settings
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import replace_file
+from p2pgan.guarantee import read_ledger
 from p2pgan.node.saving import RELEASED, ledger_beside
-from p2pgan.plan.guarantee import read_ledger
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.reading import has_secrets

@@ -11,6 +11,7 @@ import pytest
 
 from p2pgan.cli.doctor import _place
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.daemon.network.keys import Keyring, create, own_pair
 from p2pgan.daemon.network.site_lines import read_sites, site_line
 from p2pgan.daemon.start.group import new_settings, terms_of
@@ -20,7 +21,6 @@ from p2pgan.daemon.start.servers import behind_router, newcomer_defaults, server
 from p2pgan.daemon.startup import keyring_of
 from p2pgan.errors import OverlayError, P2PGanError
 from p2pgan.overlay import files
-from p2pgan.plan.defaults import with_settings
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.request.sources import Sources
 from tests.docs.terminal import done, p2pgan

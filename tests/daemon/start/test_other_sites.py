@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.daemon.start.other_sites import (
     _introduction,
     _learned,
@@ -17,7 +18,6 @@ from p2pgan.daemon.start.other_sites import (
 from p2pgan.data.surveys import Survey
 from p2pgan.errors import ConfigError
 from p2pgan.images.surveying import surveys_of
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.reading import NoLargeClassError
 from p2pgan.protocol.links.meeting import Meeting

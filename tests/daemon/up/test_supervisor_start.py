@@ -6,6 +6,7 @@ import pytest
 import zmq
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.daemon.directory import name_of
 from p2pgan.daemon.up import supervisor
 from p2pgan.daemon.up.supervisor import (
@@ -16,7 +17,6 @@ from p2pgan.daemon.up.supervisor import (
     reserve_ports,
 )
 from p2pgan.errors import ConfigError, RecordError, TransportError
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.start import begin
 from p2pgan.record.rundir import RunDirectory

@@ -11,12 +11,12 @@ import pytest
 import torch
 from torch.nn import functional
 
+from p2pgan.config.toml import with_settings
 from p2pgan.gan.checkpoint import to_bytes
 from p2pgan.gan.size_table import AGE_UNIT, SIZE_UNIT, Merger
 from p2pgan.images.example_sites import drawn_shapes
 from p2pgan.images.joint import family
 from p2pgan.images.joint.replay import ReplayBatch
-from p2pgan.plan.defaults import with_settings
 from tests.images.joint.plain_loop import Row, Site, nudged
 from tests.images.plans import plan_of
 from tests.sites import write_shaded

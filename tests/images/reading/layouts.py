@@ -10,9 +10,8 @@ from typing import NamedTuple
 import numpy as np
 from PIL import Image, ImageDraw
 
-from p2pgan.config.toml import config_from
+from p2pgan.config.toml import config_from, with_settings
 from p2pgan.images.loading import own_images
-from p2pgan.plan.defaults import with_settings
 
 SIDE = 32
 CLASSES = ("crack", "hole", "rust")

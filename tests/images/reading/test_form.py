@@ -9,13 +9,13 @@ from PIL import Image, ImageDraw
 
 from p2pgan.config.image_form import aspect_text, is_aspect, sample_size, units_of
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
 from p2pgan.gan.sampler import stretched
 from p2pgan.images.loading import own_images
 from p2pgan.images.reading.units import encoded, in_units
 from p2pgan.pixels import to_float
-from p2pgan.plan.defaults import with_settings
 from tests.images.reading.formats import (
     FORMATS,
     SIDE,

@@ -9,7 +9,7 @@ from scipy import ndimage
 
 from p2pgan.config.image_form import MASK_KEYS, VOID, Meaning
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import common_settings, told_settings
+from p2pgan.config.toml import common_settings, told_settings, with_settings
 from p2pgan.data.sheets import overlaid
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.images.reading.decode import Geometry
@@ -17,7 +17,6 @@ from p2pgan.images.reading.mask_fitting import mask_reader
 from p2pgan.images.reading.mask_pixels import packed
 from p2pgan.images.reading.mask_survey import of_arrays
 from p2pgan.images.reading.rules import Rules
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.inheritance import carried_config, carried_settings, inherited
 from tests.images.reading.masks import COLORS, blurred, drawn, paletted, read, save, site
 

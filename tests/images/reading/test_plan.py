@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 from p2pgan.api.data import settings_of
 from p2pgan.cli.app import app
 from p2pgan.config.image_form import COMMON_READING
-from p2pgan.config.toml import config_from, value_of
+from p2pgan.config.toml import config_from, value_of, with_settings
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.files import exposure
 from p2pgan.images.loading import own_images
@@ -20,7 +20,6 @@ from p2pgan.images.reading import tiff
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.sources import findings_of, images_at, survey_sites
 from p2pgan.images.reading.survey import Findings
-from p2pgan.plan.defaults import with_settings
 from p2pgan.plan.images import named
 from p2pgan.views.pictures import rows_figure
 from tests.images.reading.formats import (

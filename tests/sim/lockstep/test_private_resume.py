@@ -9,7 +9,7 @@ import pytest
 import torch
 
 import p2pgan
-from p2pgan.plan.guarantee import in_directory
+from p2pgan.guarantee import in_directory
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.simulation import Simulation

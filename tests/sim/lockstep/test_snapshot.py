@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan.api.resuming import resumed
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.plan.start import begin
 from p2pgan.record.parts import Lines
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.request.planning import resumed
 from p2pgan.request.sources import Sources
 from p2pgan.sim.lockstep import run as snapshot
 from p2pgan.sim.lockstep.run import simulate

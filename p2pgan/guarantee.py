@@ -18,7 +18,6 @@ from p2pgan.data.datasets import DATASETS, Dataset
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import is_file
 from p2pgan.gan.privacy import Spending
-from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunStarted
@@ -99,20 +98,6 @@ def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
         lines.append("anyone who knows the seed of a simulation, which has drawn its noise")
     limits = (*lines, *ALWAYS_UNCOVERED)
     return Guarantee(epsilon=epsilon, delta=config.privacy.delta, unit=unit, not_covered=limits)
-
-
-def promised(plan: LoadedPlan, node: str | None = None) -> Guarantee | None:
-    """Returns the guarantee for the images of `node`, or by default of all nodes of `plan`.
-
-    The result is `None` without differential privacy, and for a process without training images.
-    """
-    config, nodes = plan.config, [node] if node else [*plan.shards]
-    if not config.privacy.is_on or not nodes or not plan.shards.keys() >= {*nodes}:
-        return None
-    epsilon = plan.price.epsilon(min(map(plan.units, nodes)), config.iterations)
-    if not plan.price.is_once:  # steps that are repeated after a crash may use the whole budget
-        epsilon = config.privacy.budget or epsilon
-    return described(config, epsilon, unit_in(config, plan.dataset))
 
 
 def unit_in(config: RunConfig, data: Dataset) -> Unit:

@@ -10,14 +10,14 @@ import pytest
 from PIL import Image
 
 import p2pgan
+from p2pgan import guarantee as _guarantee
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.guarantee import Guarantee
 from p2pgan.node.saving import Ledger, ledger_of
-from p2pgan.plan import guarantee as _guarantee
-from p2pgan.plan.defaults import with_settings
-from p2pgan.plan.guarantee import Guarantee
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.promise import notice, recorded
+from p2pgan.plan.promise import notice, promised, recorded
 from p2pgan.plan.start import first_record
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.saved import Run
@@ -96,7 +96,7 @@ def test_a_restart_with_less_noise_stays_within_the_record(tmp_path):
 @pytest.mark.parametrize("together", ["patient", "name:_"])
 def test_one_image_without_an_id_refuses_patients(tmp_path, together):
     whole, partial = write_scans(tmp_path / "whole"), write_scans(tmp_path / "partial", 1)
-    assert _guarantee.promised(plan_of(whole, **{"site.together": together})).unit == "patient"
+    assert promised(plan_of(whole, **{"site.together": together})).unit == "patient"
     with pytest.raises(ConfigError) as refusal:
         plan_of(partial, **{"site.together": together})
     assert refusal.value.at == "site.together"
