@@ -580,6 +580,7 @@ def test_the_reading_path_is_short():
     page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
     path = re.findall(r"(?m)^\| \d+ \| `(.*?)`", page)
     assert 0 < len(path) <= 20
+    path += [f"images/{name}" for name in re.findall(r"(?m)^\| [a-z] \| `(.*?)`", page)]
     assert set(path) <= {source.inside for source in sources()}
 
 
