@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import DATASETS, Dataset
+from p2pgan.data.datasets import Dataset, is_public
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import is_file
 from p2pgan.gan.privacy import Spending
@@ -81,20 +81,19 @@ def unit_of(together: str) -> Unit:
 
 def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
     """Returns the guarantee of this `epsilon` and `unit`, with the limits that `config` implies."""
-    is_public = config.dataset in DATASETS and config.data is None
     lines = [_CHOICES[choice] for choice in config.privacy.from_images]
-    if not is_public:
+    if not is_public(config):
         lines.append("the layout of the folders, the columns of tables, and the headers of files")
-    if not is_public and config.site.min_patients > 1:
+    if not is_public(config) and config.site.min_patients > 1:
         lines.append("whether a class or a site has as many patients as `site.min_patients` asks")
     if not model_kind(config.model).traits.is_private:
         lines.append("the number of images or patients at a site, on which DP-SGD depends")
         lines.append(_STARTING_WEIGHTS)
     if unit == "patient":
         lines.append("a patient's images at several sites, for whom the ε of each site adds up")
-    elif not is_public:
+    elif not is_public(config):
         lines.append("an image that several sites hold, for which the ε of each site adds up")
-    if is_public:
+    if is_public(config):
         lines.append("anyone who knows the seed of a simulation, which has drawn its noise")
     limits = (*lines, *ALWAYS_UNCOVERED)
     return Guarantee(epsilon=epsilon, delta=config.privacy.delta, unit=unit, not_covered=limits)

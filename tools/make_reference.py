@@ -44,6 +44,7 @@ from p2pgan.overlay import files, generate
 from p2pgan.plan import compatibility, defaults
 from p2pgan.plan.components import Choices, readers
 from p2pgan.protocol import phases
+from p2pgan.protocol.phases import Cause, Phase, Transitions
 from p2pgan.protocol.vectors import gate
 from p2pgan.record.problems import KINDS
 from p2pgan.request.sources import Sources
@@ -417,6 +418,16 @@ can be aborted.
 """
 
 
+def diagram(table: Transitions) -> str:
+    """Returns a state transition table as a Mermaid diagram, leaving out the abort transitions."""
+    lines = ["stateDiagram-v2", f"    [*] --> {Phase.IDLE.value}"]
+    for start, exits in table.items():
+        for cause, end in exits.items():
+            if cause is not Cause.ABORTED:
+                lines.append(f"    {start.value} --> {end.value}: {cause.value}")
+    return "\n".join([*lines, f"    {Phase.CLOSED.value} --> [*]"])
+
+
 def states_page() -> str:
     """The reasons for dropping a vector, and a diagram of each role's phases."""
     lines = [STATES_HEAD, *_reasons(gate.FAULTS)]
@@ -424,7 +435,7 @@ def states_page() -> str:
     for role, table in phases.TABLES.items():
         title = role.replace("masks", "blinding")  # in the manual, masks are those of images
         lines.append(f"### {title[0].upper()}{title[1:]}\n")
-        lines.append(f"```mermaid\n{phases.diagram(table)}\n```\n")
+        lines.append(f"```mermaid\n{diagram(table)}\n```\n")
     return "\n".join([*lines, GENERATED, ""])
 
 

@@ -93,11 +93,7 @@ def _introduce(
 ) -> None:
     """Prints the line of one site, and makes its key pair unless it has one."""
     from p2pgan.daemon.network.keys import SECRET, any_name, create, only_owner, own_pair
-    from p2pgan.daemon.network.site_lines import (
-        check_site_name,
-        site_address,
-        site_line,
-    )
+    from p2pgan.daemon.network.site_lines import check_site_name, site_address, site_line
     from p2pgan.overlay.group_file import caller_address
 
     if nodes[1:]:

@@ -10,13 +10,7 @@ from rich.console import Console
 from rich.table import Table
 
 from p2pgan.cli.terminal import print_json, print_whole
-from p2pgan.config.scorers import (
-    FEW_TESTS,
-    SCORERS,
-    metrics_of,
-    samples_of,
-    titles_of,
-)
+from p2pgan.config.scorers import FEW_TESTS, SCORERS, metrics_of, samples_of, titles_of
 from p2pgan.gan.scoring.quality import TOO_MANY
 from p2pgan.record.scores import QUALITY_FIGURES, mean_margin
 from p2pgan.results.generators import COPIES_WARNING

@@ -12,14 +12,7 @@ from msgspec.structs import replace
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.comparison.grid import AXES, TOTAL_BATCH, Grid, PlannedRun, plan, without_a_run
-from p2pgan.comparison.play import (
-    WAYS,
-    Design,
-    in_run,
-    label_of,
-    makes_own_images,
-    with_defaults,
-)
+from p2pgan.comparison.play import WAYS, Design, in_run, label_of, makes_own_images, with_defaults
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import RANDOM
 from p2pgan.config.toml import config_from, flat, keys, value_of, with_settings

@@ -13,14 +13,7 @@ from msgspec.structs import replace
 from p2pgan.comparison.read import FinalRecord, GridResults, Group, fits
 from p2pgan.config.scorers import worded
 from p2pgan.record.rundir import Log
-from p2pgan.record.schema import (
-    UNRECORDED,
-    Record,
-    RunStarted,
-    Scores,
-    Traffic,
-    VectorSent,
-)
+from p2pgan.record.schema import UNRECORDED, Record, RunStarted, Scores, Traffic, VectorSent
 from p2pgan.record.scores import Classes, ScorePoint, recognition_statistics
 from p2pgan.types import COORDINATOR
 from p2pgan.views.summary import ConsensusPoint, RunState

@@ -33,12 +33,12 @@ from p2pgan.config.toml import (
     value_of,
     with_settings,
 )
+from p2pgan.data.datasets import is_public
 from p2pgan.errors import ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.files import entries_of, make_private
 from p2pgan.gan.models import is_single, model
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.plan.situation import has_own_images
-from p2pgan.plan.start import is_private
 from p2pgan.sim.output import Finished
 from p2pgan.user_code import identity, is_own
 
@@ -143,7 +143,7 @@ def compare(
     spread = cluster and Spread(cluster, all_planned, directory, data_dir, watcher)
     _state(base, design, all_planned, directory)  # errors come before a file is made
     with _locked(directory):
-        if any(is_private(planned.config) for planned in all_planned):
+        if not all(is_public(planned.config) for planned in all_planned):
             make_private(directory.path)
         if spread is None:
             check_no_jobs(directory)

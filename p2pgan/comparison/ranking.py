@@ -20,14 +20,7 @@ from p2pgan.comparison.contests import (
 from p2pgan.comparison.curves import FACTORS, Cost, Curves, rated_groups
 from p2pgan.comparison.directory import Clock, ComparisonDirectory, decides_runs
 from p2pgan.comparison.grid import AXES, irrelevant
-from p2pgan.comparison.read import (
-    ALONE,
-    GridResults,
-    Group,
-    is_pool,
-    median_of,
-    with_pools,
-)
+from p2pgan.comparison.read import ALONE, GridResults, Group, is_pool, median_of, with_pools
 from p2pgan.comparison.tables import (
     REAL,
     aligned_table,

@@ -12,13 +12,7 @@ from dataclasses import dataclass
 from typing import Annotated, Final, Literal
 
 from p2pgan.config.distributions import number
-from p2pgan.config.values import (
-    AMOUNT,
-    IF_SET,
-    SOME,
-    Range,
-    Table,
-)
+from p2pgan.config.values import AMOUNT, IF_SET, SOME, Range, Table
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import is_own

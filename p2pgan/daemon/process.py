@@ -24,14 +24,7 @@ from p2pgan.daemon.log import Log
 from p2pgan.daemon.loop import NodeLoop, Services, Trainer
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.remote_logs import LogServer
-from p2pgan.daemon.startup import (
-    Launch,
-    Say,
-    keyring_of,
-    known_members,
-    open_transport,
-    place_of,
-)
+from p2pgan.daemon.startup import Launch, Say, keyring_of, known_members, open_transport, place_of
 from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched

@@ -9,9 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import (
-    told_settings,
-)
+from p2pgan.config.toml import told_settings
 from p2pgan.daemon.directory import Local
 from p2pgan.daemon.joining import Newcomer
 from p2pgan.daemon.network.circuits.routing import Station
@@ -19,6 +17,7 @@ from p2pgan.daemon.network.keys import Keyring, check_exposure, is_local, local_
 from p2pgan.daemon.network.names import is_wildcard, look_up
 from p2pgan.daemon.network.sockets import allow_descriptors
 from p2pgan.daemon.network.transport import Transport
+from p2pgan.data.datasets import is_public
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import Reached, remove_parts
 from p2pgan.node.machine_inputs import KnownMembers, neighbors_of
@@ -26,7 +25,6 @@ from p2pgan.node.saving import NodePlace, Resumption, write_checkpoint
 from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.start import is_private
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, VectorReceived
@@ -177,7 +175,7 @@ def key_folder(
     if out is not None and RunDirectory(out).keys.is_dir():
         return RunDirectory(out).keys
     address = address or overlay.address(node)
-    if is_insecure or not (is_private(config) and address and is_local(address)):
+    if is_insecure or is_public(config) or not (address and is_local(address)):
         return None
     return local_keys([node, *overlay.neighbors(node)])
 

@@ -22,12 +22,7 @@ from p2pgan.node.machine_inputs import (
 from p2pgan.node.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.node.saving import NodePlace
 from p2pgan.node.updates import most_update_bytes
-from p2pgan.node.vectors import (
-    of_discriminators,
-    of_feedback,
-    of_networks,
-    of_updates,
-)
+from p2pgan.node.vectors import of_discriminators, of_feedback, of_networks, of_updates
 from p2pgan.node.work import md_gan
 from p2pgan.node.work.fl_gan import (
     AsyncModelWork,
@@ -48,9 +43,7 @@ from p2pgan.protocol.coordinator.settings import (
     Selection,
     WorkerSettings,
 )
-from p2pgan.protocol.settings import (
-    Inspection,
-)
+from p2pgan.protocol.settings import Inspection
 from p2pgan.protocol.timers import DeadlineSettings
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR

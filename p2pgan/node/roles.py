@@ -30,13 +30,7 @@ from p2pgan.node.machine_inputs import (
     with_partial_views,
 )
 from p2pgan.node.saving import NodePlace, Resumption
-from p2pgan.node.vectors import (
-    Attacker,
-    Differences,
-    VectorEncoder,
-    attacker_of,
-    of_networks,
-)
+from p2pgan.node.vectors import Attacker, Differences, VectorEncoder, attacker_of, of_networks
 from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan import compatibility

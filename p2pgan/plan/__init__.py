@@ -1,5 +1,6 @@
 """Turns settings and images into a run's plan, which all simulators and daemons share.
 
-`resolver` chooses the defaults, and `prepare` checks the settings and builds a `LoadedPlan`.
-`start` creates the run directory, and `merging` and `scoring` are used during training.
+`resolver` chooses the defaults, `gathering` checks the settings and builds a `LoadedPlan`, and
+`prepare` gives it a device. `start` creates the run directory, and `merging` and `scoring` are used
+during training.
 """

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import EFFICIENTNET, RANDOM
 from p2pgan.config.toml import value_of
+from p2pgan.data.datasets import is_public
 from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
 from p2pgan.gan.models import RESIDUAL
 from p2pgan.overlay.graph import Overlay
@@ -24,7 +25,7 @@ from p2pgan.overlay.properties import (
     unread_attributes,
 )
 from p2pgan.overlay.resolve import is_family
-from p2pgan.plan.situation import LONG_BATCH, LONG_ITERATIONS, Situation, has_own_images
+from p2pgan.plan.situation import LONG_BATCH, LONG_ITERATIONS, Situation
 from p2pgan.plan.systems import System, system_of
 from p2pgan.text.notes import Say
 from p2pgan.text.wording import names_text
@@ -78,7 +79,7 @@ class Found(NamedTuple):
 
 
 def _classes(run: Situation) -> list[str] | None:
-    if not is_built_in(run.config):
+    if not is_public(run.config):
         return run.class_names()
     return None if run.model.classes else list(DIGITS)
 
@@ -210,11 +211,6 @@ KEYS: Final = tuple(dict.fromkeys(key for row in TABLE for key in row.values))
 def on_one_machine(config: RunConfig) -> dict[str, str]:
     """Returns the failure detection for daemons on one machine, unless a preset was chosen."""
     return {"membership.preset": "local"} if config.membership.preset == "auto" else {}
-
-
-def is_built_in(config: RunConfig) -> bool:
-    """Whether a run trains on a public data set, and not on a user's own images."""
-    return not has_own_images(config)
 
 
 _LINK_KEYS: Final = {f"virtual.{name}": name for name in IDEAL_LINK}

@@ -4,7 +4,7 @@ import dataclasses
 import math
 import time
 from collections.abc import Iterator, Mapping
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -25,10 +25,9 @@ from p2pgan.gan.latents import images
 from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam
 from p2pgan.mixing.averaging import Incoming, merge
-from p2pgan.plan.gathering import gathered, on_cpu
+from p2pgan.plan.gathering import on_cpu
 from p2pgan.plan.gpus import Placement, found, without_gpu
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.text.notes import unheard
 from p2pgan.user_code import is_own
 
 _TRIALS: Final = (
@@ -112,7 +111,7 @@ def _plan(name: str, count: int, more: Mapping[str, object]) -> LoadedPlan:
     if not pair.kind.traits.has_own_optimizer:
         settings["train.optimizer"] = "sgd"
     config = with_settings(RunConfig(), {**settings, "score.scorer": "random", **more})
-    return on_cpu(config, partial(gathered, data_dir=Path(), say=unheard), None)
+    return on_cpu(config, Path())
 
 
 def _on(device: torch.device, plan: LoadedPlan, more: Mapping[str, object] = {}) -> LoadedPlan:

@@ -1,7 +1,7 @@
 """Checks a run's settings, gathers its images, and deals them out to the nodes of its overlay."""
 
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -71,13 +71,21 @@ from p2pgan.text.notes import Say, unheard
 
 
 def on_cpu(
-    config: RunConfig, gather: Callable[[RunConfig, Algorithm], Gathered], clock: Clock | None
+    config: RunConfig,
+    data_dir: Path,
+    say: Say = unheard,
+    *,
+    is_coordinator: bool = False,
+    clock: Clock | None = None,
+    stored: Sequence[Split] | None = None,
 ) -> LoadedPlan:
-    """Checks the settings, and returns the run with the images from `gather`, but no device."""
+    """Checks the settings, and returns the run with its images, before it is given a device."""
     chosen = algorithm(config.algorithm)
-    config = _before_reading(config, clock)
-    asked = config
-    config, overlay, images = gather(config, chosen)
+    asked = config = _before_reading(config, clock)
+    if is_coordinator and chosen.has_coordinator:
+        config, overlay, images = _for_coordinator(config, chosen, data_dir, say)
+    else:
+        config, overlay, images = _gathered(config, chosen, data_dir, say, stored)
     config, chosen = with_schedule(config, chosen, overlay)
     pair = model_of(config)
     shards = [training for training, _ in images.sites.values()]
@@ -158,7 +166,7 @@ def check_images(config: RunConfig, data_dir: Path) -> None:
     config = with_model(config)
     batch_size = config.batch_size or model(config.model or "").batch_size
     config = msgspec.structs.replace(config, batch_size=batch_size)
-    gathered(config, algorithm(config.algorithm), data_dir, unheard)
+    _gathered(config, algorithm(config.algorithm), data_dir, unheard)
 
 
 def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> TrainConfig:
@@ -288,7 +296,7 @@ Gathered = tuple[RunConfig, Overlay, RunImages]
 """The configuration with its image-dependent keys set, the overlay, and every node's images."""
 
 
-def gathered(
+def _gathered(
     config: RunConfig,
     chosen: Algorithm,
     data_dir: Path,
@@ -409,7 +417,7 @@ def _for_outputs(config: RunConfig, images: RunImages) -> RunImages:
     return numbered(images, objective.outputs[0])
 
 
-def for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
+def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
     """Loads a coordinator's test images, if there are any. It needs no training images."""
     shape = model(config.model or "").image_shape
     if has_own(config):

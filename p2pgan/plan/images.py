@@ -1,4 +1,4 @@
-"""Loads the images of a run's nodes: shards of one data set, or each node's own images.
+"""Gives a run's nodes their images: shards of one data set, or each node's own.
 
 A daemon reads its own images from `data`. A simulation of the same nodes reads them from the
 subfolders of `sites:PATH`. Both give a node the same shard, test images and labels.
@@ -26,6 +26,7 @@ from p2pgan.data.datasets import (
     Dataset,
     RunImages,
     Split,
+    is_public,
     kind_of,
     load,
 )
@@ -93,7 +94,7 @@ def resizes_built_in(config: RunConfig) -> bool:
     """Returns whether a user's GAN makes images of another shape than its built-in data set has."""
     name = config.model or ""
     is_users_gan = is_own(name) and task_of(name) in ("gan", "autograd")
-    if not is_users_gan or config.dataset not in DATASETS or config.data is not None:
+    if not is_users_gan or not is_public(config):
         return False
     shape, usual = (model(one).image_shape for one in (name, USUAL_MODEL[config.dataset]))
     return shape != usual and shape[0] in (1, 3) and min(shape[1:]) > 1

@@ -1,8 +1,7 @@
 """Turns a configuration into a plan that is ready to train, on a device that has been tried."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from p2pgan.config.model_kind import model_kind
@@ -10,15 +9,12 @@ from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, Split
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring import sums
-from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.plan import device_check, task_trial
 from p2pgan.plan.components import Clock
-from p2pgan.plan.gathering import Gathered, for_coordinator, gathered, on_cpu
+from p2pgan.plan.gathering import on_cpu
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.placement import is_tried_for_room, placement_of
-from p2pgan.plan.validation import (
-    check_scorer,
-)
+from p2pgan.plan.validation import check_scorer
 from p2pgan.text.notes import Say, unheard
 
 
@@ -47,11 +43,8 @@ def prepare(
     """
     if _training != 0:
         model_kind(config.model).check_trainable()
-    if is_coordinator and algorithm(config.algorithm).has_coordinator:
-        gather = partial(for_coordinator, data_dir=data_dir, say=say)
-    else:
-        gather = partial(gathered, data_dir=data_dir, say=say)
-    return _prepared(config, gather, say, clock, _training)
+    plan = on_cpu(config, data_dir, say, is_coordinator=is_coordinator, clock=clock)
+    return _tried(plan, say, clock, _training)
 
 
 def prepare_results(
@@ -61,18 +54,11 @@ def prepare_results(
 
     The result serves for scores, audits and pictures, and trains nothing.
     """
-    gather = partial(gathered, data_dir=data_dir, say=say, stored=stored)
-    return _prepared(config, gather, say, None, training=0)
+    return _tried(on_cpu(config, data_dir, say, stored=stored), say, None, training=0)
 
 
-def _prepared(
-    config: RunConfig,
-    gather: Callable[[RunConfig, Algorithm], Gathered],
-    say: Say,
-    clock: Clock | None,
-    training: int | None,
-) -> LoadedPlan:
-    plan = on_cpu(config, gather, clock)
+def _tried(plan: LoadedPlan, say: Say, clock: Clock | None, training: int | None) -> LoadedPlan:
+    """Places a run on its device, and tries a user's model and the room for `training` nodes."""
     plan = replace(plan, placement=placement_of(plan.config))
     config, pair, shards = plan.config, plan.model, plan.shards
     if pair.step == "own":

@@ -1,4 +1,4 @@
-"""Reads a run's images and masks by its settings, and words those that all sites must share."""
+"""What a run's settings ask of its images: limits on patients, masks, and who holds them."""
 
 import math
 from dataclasses import replace
@@ -7,7 +7,7 @@ import msgspec
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig, asks_for_limit
-from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, SITES, is_public
+from p2pgan.data.datasets import FOLDER_SHAPE, SITES, is_public
 from p2pgan.data.memory import MemoryImages, held, is_held
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import is_single, task_of
@@ -77,7 +77,7 @@ def with_masks(config: RunConfig) -> RunConfig:
 
 def check_possible(config: RunConfig) -> None:
     """Raises `ConfigError` if the settings rule out the masks that they ask for."""
-    if config.dataset in DATASETS and config.data is None:
+    if is_public(config):
         why = f"the data set `{config.dataset}` has none"
         hint = "give your own images; `p2pgan data example --masks` makes some"
     elif config.privacy.is_on:

@@ -29,7 +29,7 @@ from p2pgan.config.toml import (
     without_places,
 )
 from p2pgan.data.benchmarks.catalog import LABELS
-from p2pgan.data.datasets import DATASETS, OWN
+from p2pgan.data.datasets import OWN, is_public
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import make_private
 from p2pgan.gan.checkpoint import Checkpoint, save
@@ -305,18 +305,13 @@ def store(config: RunConfig, directory: RunDirectory, keys: Iterable[str]) -> bo
     return bool(changes)
 
 
-def is_private(config: RunConfig) -> bool:
-    """Returns whether a run learns from any other images than those of a public data set."""
-    return config.data is not None or config.dataset not in DATASETS
-
-
 def keep_private(config: RunConfig, directory: RunDirectory) -> None:
     """Closes the folder of a private run to other users, with all that it holds or will hold.
 
     Raises:
         RecordError: if the folder belongs to another user, who alone could close it.
     """
-    if not is_private(config):
+    if is_public(config):
         return
     try:
         make_private(directory.path)

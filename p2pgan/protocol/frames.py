@@ -15,14 +15,7 @@ import xxhash
 
 from p2pgan.errors import LocalProtocolError, RemoteProtocolError
 from p2pgan.protocol.events import Value
-from p2pgan.protocol.messages import (
-    MAX_CHUNK_BYTES,
-    NET_WORD_BYTES,
-    Chunk,
-    Message,
-    Nets,
-    Purpose,
-)
+from p2pgan.protocol.messages import MAX_CHUNK_BYTES, NET_WORD_BYTES, Chunk, Message, Nets, Purpose
 
 MAX_HEADER_BYTES: Final = 8_192
 """Enough for a `Hello` that outlines a user's networks and lists every shared setting."""

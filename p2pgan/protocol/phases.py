@@ -325,13 +325,3 @@ TABLES: Final[Mapping[str, Transitions]] = MappingProxyType(
         "MD-GAN's worker": SPLIT_WORKER,
     }
 )
-
-
-def diagram(table: Transitions = TRANSITIONS) -> str:
-    """Returns a state transition table as a Mermaid diagram, leaving out the abort transitions."""
-    lines = ["stateDiagram-v2", f"    [*] --> {Phase.IDLE.value}"]
-    for start, exits in table.items():
-        for cause, end in exits.items():
-            if cause is not Cause.ABORTED:
-                lines.append(f"    {start.value} --> {end.value}: {cause.value}")
-    return "\n".join([*lines, f"    {Phase.CLOSED.value} --> [*]"])

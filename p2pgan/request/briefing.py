@@ -13,8 +13,7 @@ from typing import Final
 from p2pgan import image_product
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import has_own
-from p2pgan.plan.defaults import is_built_in
+from p2pgan.data.datasets import has_own, is_public
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.promise import notice
 from p2pgan.record.verdict import too_short
@@ -229,7 +228,7 @@ def brief(plan: LoadedPlan, say: Say, *, is_virtual: bool = False) -> None:
     On a built-in data set, it tells only the privacy guarantee of a mixture model, if one is used.
     """
     config = plan.config
-    if is_built_in(config):
+    if is_public(config):
         lines = notice(plan) if is_instant(config) else []
     elif is_virtual and config.minutes:
         forecast, fitting = Forecast.of(plan), plan.limit_s / config.virtual.iteration_s

@@ -14,11 +14,8 @@ from typing import Any, NamedTuple
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import (
-    flat,
-    with_settings,
-)
-from p2pgan.data.datasets import has_own
+from p2pgan.config.toml import flat, with_settings
+from p2pgan.data.datasets import has_own, is_public
 from p2pgan.data.surveys import Survey
 from p2pgan.gan.scoring import resnet
 from p2pgan.mixing.algorithms import algorithm
@@ -26,7 +23,7 @@ from p2pgan.overlay.group_file import is_group, listed_in
 from p2pgan.paths import data_dir
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
-from p2pgan.plan.defaults import is_built_in, on_one_machine, overlay_properties
+from p2pgan.plan.defaults import on_one_machine, overlay_properties
 from p2pgan.plan.gathering import with_model, with_worker
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
@@ -233,7 +230,7 @@ def prepared(
 
 def _of_images(config: RunConfig, briefing: Say | None, *, is_timed: bool) -> Say:
     """Returns who hears how a run's images are read. Built-in data sets need no word."""
-    if is_built_in(config):
+    if is_public(config):
         return unheard
     if briefing is None:
         return only_warnings if has_own(config) or is_timed else unheard
@@ -255,7 +252,7 @@ def _in_time(
             values = fewer_scorings(plan, plan.limit_s, given)
         return _with(plan, values), None, values
     # `up` keeps its time limit in the settings, and its daemons share this machine's cores.
-    is_up = request.clock == "daemons" and not is_built_in(config)
+    is_up = request.clock == "daemons" and not is_public(config)
     if not (minutes := config.minutes if is_up else request.minutes):
         return plan, None, ()
     forecast = Forecast.of(plan)

@@ -8,8 +8,8 @@ import time
 from collections.abc import Collection
 
 from p2pgan.config.run import RunConfig
+from p2pgan.data.datasets import is_public
 from p2pgan.errors import ConfigError
-from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.situation import LONG_ITERATIONS
 from p2pgan.request.briefing import Forecast
@@ -52,7 +52,7 @@ def length_in_time(
     if samples := values.get("score.samples"):
         say(f"scores: {samples} images each, to leave the time to training (`score.samples`)")
     # The small networks of built-in data train much faster together than the forecast says.
-    if score.every is None and not is_built_in(plan.config):
+    if score.every is None and not is_public(plan.config):
         values["score.every"] = max(1, round(rounds / values.get("score.times", score.times)))
     return values
 

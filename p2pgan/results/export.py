@@ -24,7 +24,7 @@ import numpy as np
 from p2pgan import __version__, image_product
 from p2pgan.config.image_form import Meaning, Units, units_of
 from p2pgan.config.scorers import worded
-from p2pgan.data.datasets import OWN
+from p2pgan.data.datasets import OWN, is_public
 from p2pgan.data.sheets import mask_file, png_sheet
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import entries_of, made_whole
@@ -33,7 +33,6 @@ from p2pgan.gan.exports import describes, encode, plain_generator, usage
 from p2pgan.gan.modules.model import has
 from p2pgan.gan.sampler import Sampler, Shares, array_values, even_shares, pairs, unknown_classes
 from p2pgan.guarantee import ELSEWHERE
-from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.fingerprint import digest_of
 from p2pgan.plan.inheritance import earlier_iterations
 from p2pgan.plan.slots import follow_names
@@ -295,7 +294,7 @@ def export(run: Run, taken: ChosenNode, out: Path, found: dict[str, Any] | None)
     # Scores and copies are measured on real images, without noise.
     if config.privacy.is_on or about["privacy"]:
         about |= {"scores": None, "copies": None}
-    if not is_built_in(config):  # a run's folder is often named after a site or its images
+    if not is_public(config):  # a run's folder is often named after a site or its images
         about["run"] = None
     if _has_named_nodes(run):
         about |= {"run": None, "node": None}

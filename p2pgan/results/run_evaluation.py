@@ -14,13 +14,12 @@ import torch
 
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.config.values import check
-from p2pgan.data.datasets import OWN, TEST_MIN, Dataset, Split
+from p2pgan.data.datasets import OWN, TEST_MIN, Dataset, Split, is_public
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.files import made_whole, private
 from p2pgan.gan.sampler import Sampler, stretched
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.paths import data_dir, remembered
-from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.placement import device_of
 from p2pgan.plan.splits import stored_splits
@@ -215,7 +214,7 @@ def split_doubt(run: Run, node: str, data: Dataset, *, is_given: bool = False) -
         data: the images that were loaded for a score or an audit.
         is_given: whether the user has named them, so that they need not be the run's.
     """
-    if is_built_in(run.config) or not data.splits:
+    if is_public(run.config) or not data.splits:
         return ""
     if not (stored := stored_splits(run.directory)):
         plan = _plan_of(run, node) if has_proof(run.directory) else None
@@ -263,7 +262,7 @@ def warn_if_changed(run: Run, node: str, data: Dataset) -> None:
 
 def warn_if_unknown(run: Run) -> None:
     """Warns that a score may have been measured on training images."""
-    if is_built_in(run.config):
+    if is_public(run.config):
         return
     node = run.saved_nodes[0]
     if (plan := _plan_of(run, node)) and split_doubt(run, node, plan.dataset) == UNKNOWN:

@@ -21,7 +21,7 @@ from p2pgan.config.toml import config_from, read_settings, without_code
 from p2pgan.config.training import ScoreConfig
 from p2pgan.config.values import check
 from p2pgan.data.benchmarks.catalog import LABELS
-from p2pgan.data.datasets import OWN
+from p2pgan.data.datasets import OWN, is_public
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.gan.checkpoint import Checkpoint, about_of, diverged, load, with_local
@@ -36,7 +36,6 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.paths import remembered
-from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import model_of
 from p2pgan.plan.prepare import prepare_results
@@ -461,7 +460,7 @@ class Run:
                 site = msgspec.structs.replace(config.site, min_patients=1)
                 changed = msgspec.structs.replace(changed, site=site)
             say = self.say
-            if data is None and not is_built_in(config):
+            if data is None and not is_public(config):
                 say = image_product.without_plan(say)
             plan = prepare_results(changed, data_dir, stored_splits(self.directory), say)
             if config.mask_void and not trains:  # samples have no void pixels to compare with

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import read_tables
-from p2pgan.data.datasets import DATASETS, OWN
+from p2pgan.data.datasets import OWN, is_public
 from p2pgan.errors import RecordError
 from p2pgan.gan.privacy import epsilon
 from p2pgan.guarantee import (
@@ -119,7 +119,7 @@ def _limited(config: RunConfig, spent: float, unit: Unit, revision: int) -> Guar
     # The pages of a file without an id may have been units of their own.
     today = described(config, spent, "image" if unit == "file" else unit)
     lines: list[str] = []
-    if config.dataset not in DATASETS or config.data is not None:
+    if not is_public(config):
         lines += _OF_THE_READER
     if model_kind(config.model).traits.is_private and config.algorithm == "gossip":
         lines.append(_OF_THE_WEIGHT)

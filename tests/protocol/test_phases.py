@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.protocol.phases import TABLES, Cause, Phase, diagram
+from p2pgan.protocol.phases import TABLES, Cause, Phase
+from tools.make_reference import diagram
 
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "states.md"
 

@@ -9,6 +9,7 @@ tell. Exit code 1: more was lost, or one is doubled.
 import sys
 import tempfile
 from collections import Counter
+from collections.abc import Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Final, NamedTuple
@@ -17,15 +18,37 @@ import typer
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
+from p2pgan.record import schema
 from p2pgan.record.reader import read
+from p2pgan.record.schema import Record
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.views.vectors.accounts import holders
 from tools.reliability.chaos import Chaos, chaos
 
 NODES: Final = 4
 ITERATIONS: Final = 150
 LATEST_S: Final = 2.0
 """After the first round of every node; the run takes a few times as long."""
+
+
+def holders(records: Iterable[Record]) -> Mapping[str, str]:
+    """Returns, for each node of a `gossip-swap` run, whose discriminator it holds at the end.
+
+    In that algorithm, nodes swap discriminators. Each value identifies the node process that
+    created the discriminator; a restarted node creates a new one from its checkpoint. Nodes that
+    swapped nothing are omitted.
+    """
+    held: dict[str, str] = {}
+    for record in records:
+        match record.body:
+            case schema.NodeStarted():
+                held.pop(record.node, None)
+            case schema.VectorSent(purpose="swap", origin=str(origin)):
+                held.setdefault(record.node, origin)
+            case schema.VectorMixed(purpose="swap", origin=str(origin)):
+                held[record.node] = origin
+            case schema.VectorReturned(purpose="swap", origin=str(origin)):
+                held[record.node] = origin
+    return held
 
 
 class Aftermath(NamedTuple):

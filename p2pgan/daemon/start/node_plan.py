@@ -37,12 +37,7 @@ from p2pgan.daemon.network.keys import Keyring, check_member, folder_of
 from p2pgan.daemon.start.arrival import Arrival, EditionAtSite
 from p2pgan.daemon.start.group import with_group
 from p2pgan.daemon.start.node_options import NodeOptions, Role
-from p2pgan.daemon.start.other_sites import (
-    Others,
-    check_classes,
-    other_sites,
-    with_agreed_classes,
-)
+from p2pgan.daemon.start.other_sites import Others, check_classes, other_sites, with_agreed_classes
 from p2pgan.daemon.start.protection import (
     TUNED_PROTECTIONS,
     check_agreed,

@@ -5,24 +5,10 @@ from typing import Any, Final
 
 import numpy as np
 
-from p2pgan.dashboard.state.frames import (
-    TOTALS,
-    counted,
-    spokes,
-)
-from p2pgan.dashboard.state.timeline import (
-    DROPPED,
-    FOUND,
-    RECEIVED,
-    SENT,
-    STEPS,
-    Timeline,
-    thinned,
-)
+from p2pgan.dashboard.state.frames import TOTALS, counted, spokes
+from p2pgan.dashboard.state.timeline import DROPPED, FOUND, RECEIVED, SENT, STEPS, Timeline, thinned
 from p2pgan.dashboard.state.watched import WatchedRun
-from p2pgan.record.verdict import (
-    are_uneven,
-)
+from p2pgan.record.verdict import are_uneven
 from p2pgan.text.wording import bytes_text, count_text, duration_text
 from p2pgan.views.vectors import exchanges
 from p2pgan.views.vectors.exchanges import DENSE_NODES_MAX, What

@@ -26,22 +26,11 @@ from p2pgan.gan.losses import Objective
 from p2pgan.gan.model import OWN_MODELS
 from p2pgan.gan.model import Model as Built
 from p2pgan.gan.modules import preparing, task_network, trial
-from p2pgan.gan.modules.adapters import (
-    Adapter,
-    DiscriminatorAdapter,
-    GeneratorAdapter,
-    heads,
-)
+from p2pgan.gan.modules.adapters import Adapter, DiscriminatorAdapter, GeneratorAdapter, heads
 from p2pgan.gan.modules.copies import all_seeded, copy_of
 from p2pgan.gan.modules.game import PlainGan
 from p2pgan.gan.modules.layer import ModuleNetwork
-from p2pgan.gan.modules.learner import (
-    Learner,
-    LearnerAdapter,
-    Outputs,
-    classifies,
-    input_shape,
-)
+from p2pgan.gan.modules.learner import Learner, LearnerAdapter, Outputs, classifies, input_shape
 from p2pgan.gan.modules.model import Model, Task, has
 from p2pgan.gan.modules.preparing import (
     FROZEN,

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from p2pgan.data.datasets import Dataset
+from p2pgan.data.datasets import Dataset, is_public
 from p2pgan.errors import CheckpointError, ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.gan.checkpoint import with_local
@@ -20,7 +20,6 @@ from p2pgan.gan.sampler import Sampler
 from p2pgan.images.audit.audited_sites import all_parts
 from p2pgan.images.audit.copying import CopyCheck
 from p2pgan.pixels import Floats, ImagesU8, to_uint8
-from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.fingerprint import digest_of
 from p2pgan.record.schema import Problem
 from p2pgan.results.best_node import taken
@@ -90,7 +89,7 @@ def examined(run: Run, nodes: list[str], compare: Compare, *, accept_leak: bool)
     nearing = _nearing(run, nodes)
     check = compare(run, nodes)
     copies = check is not None and check.finds_copying(is_suspected=bool(nearing))
-    if accept_leak or is_built_in(run.config):
+    if accept_leak or is_public(run.config):
         return Finding(check, copies)
     if check is not None and copies:
         raise _copying(run, check)
@@ -196,7 +195,7 @@ def sampler_for_release(
     """
     sampler = run._user_sampler(nodes, seed, truncation)
     checks = _tuning_checks(run, nodes, accept_leak=accept_leak)
-    if is_built_in(run.config):
+    if is_public(run.config):
         _check_audits(run, nodes, accept_leak=accept_leak)
     elif check := examined(run, nodes, compare, accept_leak=accept_leak).check:
         checks.append(check)

@@ -41,10 +41,7 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.gossip import Lockstep, check_size
 from p2pgan.sim.lockstep.md_gan import JointLockstep, MdGanLockstep
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.output import (
-    Finished,
-    open_log,
-)
+from p2pgan.sim.output import Finished, open_log
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 from p2pgan.stored.splits import other_cause, resumes_with_any_split
 from p2pgan.system.signals import Interrupt, terminable

@@ -40,12 +40,7 @@ from p2pgan.results.gaps import sites_compared, warn_of
 from p2pgan.results.scoring_step import keep_best, record_of
 from p2pgan.results.summary import consensus_record
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.output import (
-    Finished,
-    open_log,
-    save_node_samples,
-    with_relative_path,
-)
+from p2pgan.sim.output import Finished, open_log, save_node_samples, with_relative_path
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
 from p2pgan.sim.virtual.checks.invariant import Trace

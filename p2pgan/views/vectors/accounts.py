@@ -12,36 +12,13 @@ Any other case is a bug or an incomplete log.
 """
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from enum import Enum, auto
 from typing import Final
 
 import msgspec
 
 from p2pgan.record import schema
-from p2pgan.record.schema import Record
-
-
-def holders(records: Iterable[Record]) -> Mapping[str, str]:
-    """Returns, for each node of a `gossip-swap` run, whose discriminator it holds at the end.
-
-    In that algorithm, nodes swap discriminators. Each value identifies the node process that
-    created the discriminator; a restarted node creates a new one from its checkpoint. Nodes that
-    swapped nothing are omitted.
-    """
-    held: dict[str, str] = {}
-    for record in records:
-        match record.body:
-            case schema.NodeStarted():
-                held.pop(record.node, None)
-            case schema.VectorSent(purpose="swap", origin=str(origin)):
-                held.setdefault(record.node, origin)
-            case schema.VectorMixed(purpose="swap", origin=str(origin)):
-                held[record.node] = origin
-            case schema.VectorReturned(purpose="swap", origin=str(origin)):
-                held[record.node] = origin
-    return held
-
 
 REPEATED: Final = "repeated"
 """The drop reason for a duplicate; the vector itself was received."""

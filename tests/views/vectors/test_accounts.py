@@ -16,9 +16,10 @@ from p2pgan.record.schema import (
     VectorSent,
     kind_of,
 )
-from p2pgan.views.vectors.accounts import GIVEN_UP_MAX, Accounts, Drop, OpenVectors, holders
+from p2pgan.views.vectors.accounts import GIVEN_UP_MAX, Accounts, Drop, OpenVectors
 from p2pgan.views.vectors.exchanges import VectorTally
 from tests.views.moves import record
+from tools.reliability.kill_swaps import holders
 
 COMMON = {"round": 3, "nets": ["G"], "exchange": "a.1.7"}
 
