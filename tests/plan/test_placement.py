@@ -125,7 +125,7 @@ def test_a_lack_of_memory_names_a_batch_that_fits(monkeypatch, room):
         with pytest.raises(ConfigError, match="too little free memory") as caught:
             prepare(config("cuda", batch_size=64), Path())
         assert automatic.device.type == "cpu"
-        assert caught.value.hint.partition(";")[0] in automatic._place.warning
+        assert caught.value.hint.partition(";")[0] in automatic.placement.warning
         if room:
             batch = int(caught.value.hint.split()[1].rstrip("`"))
             assert prepare(config("cuda", batch_size=batch), Path()).device.type == "cuda"
