@@ -187,10 +187,11 @@ def cases() -> dict[str, Case]:
 
 def shorten_schedules() -> Hashes:
     """Sets the constants in `SHORTENED`, wherever they are, and returns their real values."""
-    from p2pgan import gan
+    import p2pgan
 
-    found = pkgutil.walk_packages(gan.__path__, f"{gan.__name__}.")
-    modules = [importlib.import_module(one.name) for one in found]
+    found = (one.name for one in pkgutil.walk_packages(p2pgan.__path__, "p2pgan."))
+    homes = ("p2pgan.gan.", "p2pgan.images.joint.", "p2pgan.images.mixture.")
+    modules = [importlib.import_module(name) for name in found if name.startswith(homes)]
     real = {}
     for name, short in SHORTENED.items():
         holders = [module for module in modules if hasattr(module, name)]
