@@ -3,6 +3,8 @@
 #   $ docker compose -f deploy/compose.yaml up --build
 #   $ docker compose -f deploy/compose.yaml exec node-0 p2pgan node status --run /var/lib/p2pgan/run
 #
+# For NVIDIA GPUs, uncomment the line `gpus` below, and set TORCH=cu132 when you build.
+#
 # They find each other's keys in a volume that all three see, secrets among them: on machines of their
 # own, each keeps its secret, and only what is in authorized_keys goes around.
 #
@@ -15,13 +17,14 @@ x-node: &node
   build:
     context: ..
     dockerfile: deploy/Dockerfile
+    args: {TORCH: "${TORCH:-cpu}"}
+  # gpus: all
   init: true
   # Docker would restart any failure, so start-node.sh restarts those that may pass.
   environment: {P2PGAN_KEYS: /var/lib/p2pgan-keys, NODE_RESTARTS: "10"}
   restart: "no"
   # Leaves, saves, ends; `daemon.drain_s` and a step have to fit.
   stop_grace_period: 60s
-  mem_limit: 2g
 
 services:
   node-0:

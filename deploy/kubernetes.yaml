@@ -86,8 +86,6 @@ spec:
               --address tcp://0.0.0.0:5550 --http 0.0.0.0:9464
           env:
             - {name: P2PGAN_KEYS, value: /etc/p2pgan-keys}
-            # Fitted images and pretrained weights outlive the pod.
-            - {name: XDG_CACHE_HOME, value: /var/lib/p2pgan/cache}
           ports:
             - {name: peers, containerPort: 5550}
             - {name: health, containerPort: 9464}
@@ -107,6 +105,8 @@ spec:
           resources:
             requests: {cpu: "1", memory: 1Gi}
             limits: {memory: 2Gi}
+            # For a GPU, build the image as the Dockerfile says, and take this line instead:
+            # limits: {memory: 8Gi, nvidia.com/gpu: 1}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

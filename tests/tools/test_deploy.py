@@ -1,11 +1,11 @@
 """What lies in deploy for running nodes for real, as far as it can be tried out here."""
 
 import configparser
-import json
 import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -46,6 +46,10 @@ def container():
     return dict(found)
 
 
+def image_variables():
+    return dict(re.findall(r"(?m)^ENV (\w+)=(.*)$", (DEPLOY / "Dockerfile").read_text()))
+
+
 def unit():
     """The unit with the last of each repeated key."""
     parser = configparser.ConfigParser(strict=False, interpolation=None)
@@ -68,8 +72,8 @@ def starts():
     for name, service in compose()["services"].items():
         yield f"compose.yaml {name}", list(service["command"])
     script = (DEPLOY / "slurm.sh").read_text().replace("\\\n", " ").replace('"$@"', "")
-    (line,) = [line for line in script.splitlines() if line.startswith("exec ")]
-    yield "slurm.sh", after_start(line)
+    (line,) = [line for line in script.splitlines() if line.endswith(" &")]
+    yield "slurm.sh", after_start(line.removesuffix("&"))
 
 
 @pytest.fixture
@@ -292,6 +296,36 @@ def test_the_image_has_what_it_needs_and_asks_what_a_node_answers():
 
 
 @pytest.mark.slow
+def test_downloads_go_into_the_image_s_volume():
+    text, variables = (DEPLOY / "Dockerfile").read_text(), image_variables()
+    (volume,) = re.findall(r"(?m)^VOLUME (.*)$", text)
+    program = (
+        "from huggingface_hub.constants import HF_HUB_CACHE; print(HF_HUB_CACHE); "
+        "from p2pgan.paths import data_dir; print(data_dir())"
+    )
+    environment = {**variables, "PYTHONPATH": str(ROOT)}
+    places = subprocess.check_output([sys.executable, "-c", program], env=environment, text=True)
+    assert [Path(place).is_relative_to(volume) for place in places.splitlines()] == [True, True]
+
+
+def uncommented(name, start):
+    """A file as its user would edit it, with the line that begins so."""
+    text, count = re.subn(f"# (?={start})", "", (DEPLOY / name).read_text())
+    assert count == 1
+    return [*yaml.safe_load_all(text)][-1]
+
+
+def test_one_argument_and_one_line_give_a_container_a_gpu():
+    text = (DEPLOY / "Dockerfile").read_text()
+    assert text.index("\nFROM ") < text.index("\nARG TORCH=cpu\n") < text.index("/whl/$TORCH")
+    for service in uncommented("compose.yaml", "gpus: ")["services"].values():
+        assert service["gpus"] == "all"
+        assert service["build"]["args"] == {"TORCH": "${TORCH:-cpu}"}
+    pod = uncommented("kubernetes.yaml", "limits: ")["spec"]["template"]["spec"]
+    assert pod["containers"][0]["resources"]["limits"]["nvidia.com/gpu"] == 1
+
+
+@pytest.mark.slow
 def test_the_cluster_s_names_ports_and_probes_agree(tmp_path):
     found = cluster()
     spec, service = found["StatefulSet"]["spec"], found["Service"]
@@ -327,8 +361,8 @@ def test_the_cluster_s_settings_and_places_are_real(tmp_path):
     words = after_start(container()["args"][0])
     assert words[1].startswith(mounts["state"])
     assert option(words, "--overlay") == f"{mounts['settings']}/overlay.json"
-    variable, cache = container()["env"]
-    assert cache["value"].startswith(mounts["state"])
+    assert image_variables()["XDG_CACHE_HOME"].startswith(f"{mounts['state']}/")
+    (variable,) = container()["env"]
     assert variable == {"name": "P2PGAN_KEYS", "value": mounts["keys"]}
     assert pod["terminationGracePeriodSeconds"] > Sources({}).config().daemon.drain_s + 10
     assert pod["enableServiceLinks"] is False, "its variables would be taken for settings"
@@ -358,44 +392,78 @@ def test_the_shell_understands_the_scripts(name):
     assert os.access(DEPLOY / name, os.X_OK)
 
 
-@pytest.mark.slow
-def test_two_tasks_find_each_other_through_the_shared_folder(tmp_path, shims):
-    """Each is asked to start its node where the overlay says that it is; ids begin anywhere."""
-    shared = tmp_path / "shared"
+NODE = """
+import signal, sys
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print(*sys.argv[1:], flush=True)
+signal.sigwait([signal.SIGTERM])
+print("saved")
+"""
+"""Stands for a node: it prints its command line, and saves when it is stopped."""
+
+
+@pytest.fixture
+def task(tmp_path, shims):
+    """Starts a task of the array 5-6 of job 7, whose `scontrol` prints what it is asked."""
     python = shlex.quote(sys.executable)
-    program = f'[ "$1" = overlay ] && exec {python} -m p2pgan "$@"; printf "%s\\n" "$@"'
-    common = {
-        **shims(program),
-        "SHARED": str(shared),
+    environment = shims(f"""case $1 in
+        overlay) exec {python} -m p2pgan "$@" >&2;;
+        node) exec {python} -c {shlex.quote(NODE)} "$@";;
+    esac""")
+    for name, line in {"scontrol": 'echo "$@"', "hostname": "echo localhost"}.items():
+        (tmp_path / "bin" / name).write_text(f"#!/bin/sh\n{line}\n")
+        (tmp_path / "bin" / name).chmod(0o755)
+    environment |= {
+        "SHARED": str(tmp_path / "shared"),
         "SLURM_SUBMIT_DIR": str(ROOT),
         "SLURM_ARRAY_TASK_MIN": "5",
         "SLURM_ARRAY_TASK_MAX": "6",
         "SLURM_ARRAY_TASK_COUNT": "2",
         "SLURM_ARRAY_JOB_ID": "7",
     }
-    tasks = [
-        subprocess.Popen(
-            ["bash", str(DEPLOY / "slurm.sh"), "--iterations", "10"],
-            env={**common, "SLURM_ARRAY_TASK_ID": str(5 + task)},
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        for task in range(2)
-    ]
-    told = [task.communicate(timeout=120)[0].splitlines() for task in tasks]
-    assert [task.returncode for task in tasks] == [0, 0]
-    addresses = {
-        node["id"]: node["address"]
-        for node in json.loads((shared / "overlay.json").read_text())["nodes"]
-    }
-    for node, lines in enumerate(told):
-        words = lines[lines.index("start") - 1 :]
+    started = []
+
+    def start(node, base_port):
+        own = {"SLURM_ARRAY_TASK_ID": str(5 + node), "BASE_PORT": str(base_port)}
+        words = ["bash", DEPLOY / "slurm.sh", "--iterations", "10"]
+        process = subprocess.Popen(words, env=environment | own, stdout=subprocess.PIPE, text=True)
+        started.append(process)
+        return process
+
+    yield start
+    for process in started:
+        with process:
+            process.terminate()
+
+
+def check_started(tasks, base_port):
+    """Each node is asked to start where its overlay says that it is, and that knows the others."""
+    addresses = [f"tcp://localhost:{base_port + node}" for node in range(2)]
+    for node, process in enumerate(tasks):
+        words = process.stdout.readline().split()
         parse(tuple(words))
+        overlay = overlay_files.read(Path(option(words, "--overlay")))
+        assert [overlay.address(name) for name in "01"] == addresses
         assert option(words, "--id") == str(node)
-        assert urlsplit(addresses[str(node)]).port == urlsplit(option(words, "--address")).port
-        assert option(words, "--advertise") == addresses[str(node)]
+        assert urlsplit(option(words, "--address")).port == base_port + node
+        assert option(words, "--advertise") == addresses[node]
         assert option(words, "--iterations") == "10"
-    overlay_files.read(shared / "overlay.json")
+
+
+@pytest.mark.slow
+def test_tasks_are_requeued_at_their_time_limit_and_find_each_other_elsewhere(task):
+    (name,) = re.findall(r"(?m)^#SBATCH --signal=B:(\w+)@", (DEPLOY / "slurm.sh").read_text())
+    tasks = [task(node, 20000) for node in range(2)]
+    check_started(tasks, 20000)
+    for node, process in enumerate(tasks):
+        process.send_signal(signal.Signals[f"SIG{name}"])
+        assert process.stdout.read() == f"saved\nrequeue 7_{5 + node}\n"
+
+    tasks = [task(node, 30000) for node in range(2)]
+    check_started(tasks, 30000)
+    for process in tasks:
+        process.terminate()  # as `scancel` does
+        assert (process.stdout.read(), process.wait()) == ("saved\n", 0)
 
 
 def test_an_array_with_gaps_is_refused(tmp_path):
@@ -416,12 +484,3 @@ def test_an_array_with_gaps_is_refused(tmp_path):
     assert done.returncode == 1
     assert "got 3 from 0 to 4 - at --array" in done.stderr
     assert not (tmp_path / "shared").exists()
-
-
-def test_slurm_s_signal_reaches_the_node():
-    """Without `B:` it goes to the steps of a job alone; the shell's place has to be the node's."""
-    text = (DEPLOY / "slurm.sh").read_text()
-    assert "\n#SBATCH --signal=B:TERM@" in text
-    assert "\nexec " in text
-    assert "NODE_RESTARTS" not in text
-    assert "\n    exec p2pgan " in (DEPLOY / STARTS).read_text()
