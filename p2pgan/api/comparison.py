@@ -180,7 +180,7 @@ def compare(
     base, usual = base_of(given.sources, named, directory)
     axes = axes._replace(clock=clock_for(directory, clock))
     grid = grid_from(base, given.sources.given(), usual, axes)
-    planner = Planner(given.sources, directory, warn, stderr_lines() if progress else None)
+    planner = Planner(given.sources, directory, warn, stderr_lines() if progress else None, spread)
     base, design = planner.design(base, grid, plain("minutes", minutes))
     if given.images:
         for run in {run.config.model: run for run in design.runs}.values():

@@ -26,7 +26,7 @@ from p2pgan.sim.virtual.run import Progress
 from p2pgan.text.notes import only_warnings, reading_progress
 from p2pgan.text.wording import count_text, number_text
 
-GOES_ON = "run the same command to resume; the interrupted run restarts from the beginning"
+GOES_ON = "run the same command to resume"
 
 
 class GridProgress:

@@ -169,7 +169,7 @@ def compare(
         sources = sources.with_data(data or ())
         base, usual = base_of(sources, named, directory)
         grid = grid_of(base, sources.given(), usual, axes, clock_for(directory, clock))
-        base, design = Planner(sources, directory, say, say).design(base, grid, minutes)
+        base, design = Planner(sources, directory, say, say, spread).design(base, grid, minutes)
         interrupted, failed = _train(base, design, directory, track, spread)
     _show(directory, json=json)
     if interrupted:

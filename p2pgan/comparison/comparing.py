@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from p2pgan.comparison.cluster.options import Cluster
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.comparison.grid import AXES, TOTAL_BATCH, Grid, PlannedRun, plan, without_a_run
 from p2pgan.comparison.play import WAYS, Design, in_run, label_of, makes_own_images, with_defaults
@@ -26,9 +27,10 @@ from p2pgan.plan.gathering import with_model
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.validation import failure_warning, is_at_risk
 from p2pgan.record.verdict import too_short
-from p2pgan.request.briefing import Forecast
+from p2pgan.request.briefing import Forecast, is_instant
 from p2pgan.request.planning import Request, choose_settings, plan_run
 from p2pgan.request.sources import Sources, check_clock, check_clock_applies
+from p2pgan.request.time_limit import check_open_length
 from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import left_text
 
@@ -107,7 +109,7 @@ def _forecast(run: PlannedRun) -> Forecast:
 
 
 def _on_this_machine(config: RunConfig) -> RunConfig:
-    """Returns the settings for timing a run here, which may lack the GPUs of a cluster's jobs."""
+    """Returns the settings for trying a run here, which may lack the GPUs of a cluster's jobs."""
     return replace(config, device="cpu" if config.device == "cpu" else "auto")
 
 
@@ -115,7 +117,7 @@ def _foreseen_failure(config: RunConfig, request: Request) -> str:
     """Does as `failure_warning` for a run whose images have not been read yet."""
     with suppress(P2PGanError):  # the run's start reports it, with its notes on the images
         if config.virtual.train == "networks" and is_at_risk(with_model(config)):
-            plan = prepare_all(config, data_dir())
+            plan = prepare_all(_on_this_machine(config), data_dir())
             return failure_warning(plan, request.config, request.clock, request.title)
     return ""
 
@@ -155,6 +157,8 @@ class Planner:
     warn: Say
     say: Say | None
     """Is told how the user's images are read, and how long a new comparison of them will take."""
+    cluster: Cluster | None = None
+    """Where the runs will train as jobs, whose device decides their defaults."""
     _warned: set[str] = field(default_factory=set)
 
     def design(
@@ -182,15 +186,16 @@ class Planner:
         new: Groups = {}
         for run in runs:
             if (group := _group_of(run.cell)) not in cells and group not in new:
-                new[group] = self._tuned(run, grid)
+                new[group] = self._tuned(self._as_job(run), grid)
         new, left_out = self._scored_alike(new), dict[str, str]()
         if makes_own_images(base) or grid.clock == "virtual":
             new, left_out = _possible(new, [*cells.values()], grid)
         self._check_effects(base, [*new.values()], grid)
         self._tell([*new.values()], grid, left_out, minutes)
         for group, run in new.items():
-            cells[group] = timed(run, minutes, self.sources).cell if minutes else run.cell
-        if minutes and self.say is not None and makes_own_images(base):
+            cells[group] = self._timed(run, minutes).cell if minutes else run.cell
+        is_measured = minutes and not any(map(self._is_gpu_job, new.values()))
+        if is_measured and self.say is not None and makes_own_images(base):
             for line in shortness_lines(cells[group] for group in new):
                 self.say(line)
         runs = [self._like(run, cell) for run in runs if (cell := cells.get(_group_of(run.cell)))]
@@ -207,6 +212,25 @@ class Planner:
         if (self._stored.cells and not self._stored.given) or self.sources.is_stored:
             return ()
         return tuple(dict.fromkeys([*AXES, *self._stored.given, *flat(self.sources.given())]))
+
+    def _as_job(self, run: PlannedRun) -> PlannedRun:
+        """Returns the run with the device that it will have, if it trains as a job."""
+        if self.cluster is None:
+            return run
+        device = self.cluster.device_for(run.config.device)
+        return run._replace(config=replace(run.config, device=device))
+
+    def _is_gpu_job(self, run: PlannedRun) -> bool:
+        """Returns whether the speed of this machine says nothing about a run."""
+        return self.cluster is not None and run.config.device != "cpu"
+
+    def _timed(self, run: PlannedRun, minutes: float) -> PlannedRun:
+        if not self._is_gpu_job(run):
+            return timed(run, minutes, self.sources)
+        if not is_instant(run.config):
+            check_open_length(run.config)
+        # The job fits its length to the time after each round, and its scores follow that length.
+        return run._replace(cell=replace(run.cell, minutes=minutes))
 
     def _default_algorithm(self, config: RunConfig, varied: Collection[str]) -> str:
         """Returns the algorithm of a run that names none, but sets the `varied` keys."""
@@ -320,9 +344,9 @@ class Planner:
         shown = max(new, key=lambda run: (run.cell.is_default, run.cell.nodes))
         if self.say is not None and makes_own_images(shown.config):
             with in_run(shown.cell):
-                prepare_all(shown.config, data_dir(), self.say)
+                prepare_all(_on_this_machine(shown.config), data_dir(), self.say)
             is_open = "iterations" not in {*self._given, *grid.vary} and not shown.config.minutes
-            if minutes or is_open:
+            if minutes or (is_open and not self._is_gpu_job(shown)):
                 self.say(length_line(new, len(grid.seeds), minutes))
 
 

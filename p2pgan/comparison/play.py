@@ -1,8 +1,8 @@
 """Runs the missing cells of a grid, in turn or as jobs, each as an ordinary simulation."""
 
-import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -21,7 +21,16 @@ from p2pgan.comparison.grid import (
     in_order,
     plan,
 )
-from p2pgan.comparison.training import Step, add_usefulness, prepared, train
+from p2pgan.comparison.training import (
+    Step,
+    add_usefulness,
+    aside_of,
+    can_go_on,
+    is_whole,
+    prepared,
+    remove_run,
+    train,
+)
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     RUN_TABLE,
@@ -98,7 +107,7 @@ class Watcher(JobWatcher, Protocol):
         trained."""
 
     def replaced(self, cell: Cell) -> None:
-        """Called before the files of an unfinished run are deleted so that it can start over."""
+        """Called before an unfinished run that cannot go on is deleted, to start over."""
 
     def started(self, planned: PlannedRun) -> None:
         """Called when a run starts training."""
@@ -154,8 +163,9 @@ def compare(
         watcher.planned(todo, len(all_planned) - len(todo))
         if stale := [p.cell.run for p in all_planned if _is_stale(p, directory) and p not in todo]:
             watcher.stale(stale)
+        clear = partial(_clear, directory=directory, data_dir=data_dir, watcher=watcher)
         try:
-            if spread is not None and spread.run(todo, lambda one: _clear(one, directory, watcher)):
+            if spread is not None and spread.run(todo, clear):
                 return True
             for planned in todo if spread is None else ():
                 done = _run(planned, directory, data_dir, watcher)
@@ -163,23 +173,27 @@ def compare(
                     return True
                 add_usefulness(planned.config, done.directory, data_dir)
             for planned in all_planned:  # jobs and interrupted calls leave it to be measured
-                add_usefulness(planned.config, directory.run(planned.cell), data_dir)
+                here = _on_cpu(planned.config) if cluster else planned.config
+                add_usefulness(here, directory.run(planned.cell), data_dir)
             return False
         except KeyboardInterrupt:  # between two runs, or a second one in the midst of saving
             return True
 
 
+def _on_cpu(config: RunConfig) -> RunConfig:
+    """Returns a run's settings for work beside its training. A login node may have no GPU."""
+    return replace(config, device="cpu")
+
+
 def _resolved(planned: PlannedRun, data_dir: Path, *, is_job: bool) -> PlannedRun:
     """Returns the run with its automatic settings filled in, except for the device of a job.
-
-    The submitting machine may have no GPU.
 
     Raises:
         P2PGanError: if it cannot be run.
     """
     cell, asked = planned
     with in_run(cell):
-        here = replace(asked, device="cpu") if is_job else asked
+        here = _on_cpu(asked) if is_job else asked
         config = prepared(PlannedRun(cell, here), data_dir).config
     return PlannedRun(cell, replace(config, device=asked.device) if is_job else config)
 
@@ -212,9 +226,9 @@ def _state(
 def _run(
     planned: PlannedRun, directory: ComparisonDirectory, data_dir: Path, watcher: Watcher
 ) -> Finished:
-    """Trains one run of a comparison from scratch, after deleting any unfinished attempt."""
+    """Trains one run of a comparison to its end, from where an earlier attempt has left it."""
     path = directory.run(planned.cell).path
-    _clear(planned.cell, directory, watcher)
+    _clear(planned, directory, data_dir, watcher)
     watcher.started(planned)
     done = train(
         planned.cell, planned.config, data_dir, path, watcher.on_round, watcher.on_interrupt
@@ -223,12 +237,16 @@ def _run(
     return done
 
 
-def _clear(cell: Cell, directory: ComparisonDirectory, watcher: Watcher) -> None:
-    """Removes the directory of an unfinished run."""
-    path = directory.run(cell).path
-    if path.exists():
-        watcher.replaced(cell)
-        _remove(path, _aside(path))
+def _clear(
+    planned: PlannedRun, directory: ComparisonDirectory, data_dir: Path, watcher: Watcher
+) -> None:
+    """Removes the directory of an unfinished run, unless that can go on."""
+    there = directory.run(planned.cell)
+    if not there.path.exists():
+        return
+    if _is_stale(planned, directory) or not can_go_on(there, _on_cpu(planned.config), data_dir):
+        watcher.replaced(planned.cell)
+        remove_run(there.path)
 
 
 def _earlier_manifest(directory: ComparisonDirectory) -> Manifest | None:
@@ -323,9 +341,7 @@ def _is_finished(planned: PlannedRun, directory: ComparisonDirectory, is_known: 
             at=str(there.summary),
             hint="make the file readable; it is needed to tell whether the run has finished",
         ) from None
-    with suppress(RecordError):  # the summary is incomplete
-        return there.read_summary().get("interrupted") is False
-    return False
+    return is_whole(there)
 
 
 def _is_stale(planned: PlannedRun, directory: ComparisonDirectory) -> bool:
@@ -389,31 +405,12 @@ def _check_ours(cell: Cell, directory: ComparisonDirectory, is_known: bool) -> N
         )
 
 
-def _aside(path: Path) -> Path:
-    """Returns the temporary name of a run that is being removed."""
-    return path.with_name(f".removed-{path.name}")
-
-
-def _remove(path: Path, aside: Path) -> None:
-    """Deletes a run directory, after renaming it to `aside`.
-
-    If the deletion is interrupted, the leftovers are then not mistaken for the user's own files.
-    """
-    try:
-        path.rename(aside)
-        shutil.rmtree(aside)
-    except OSError as error:
-        raise RecordError(
-            message=f"cannot remove the unfinished run: {error.strerror or error}", at=str(path)
-        ) from None
-
-
 def _sweep(manifest: Manifest, directory: ComparisonDirectory) -> None:
     """Deletes the leftovers of run directories whose deletion was interrupted."""
     for cell in manifest.cells:
-        aside = _aside(directory.run(cell).path)
+        aside = aside_of(directory.run(cell).path)
         if aside.is_dir() and not aside.is_symlink():
-            _remove(aside, aside)
+            remove_run(aside, aside)
 
 
 @contextmanager

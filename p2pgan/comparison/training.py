@@ -1,8 +1,10 @@
 """Prepares, trains and measures one run of a comparison, in this process or in a job."""
 
+import shutil
 import statistics
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -11,12 +13,15 @@ import numpy as np
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.config.run import RunConfig
-from p2pgan.errors import CheckpointError, RecordError
+from p2pgan.config.toml import with_settings
+from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.scoring.utility import Accuracy, Labels, guesses, trained_classifier
 from p2pgan.pixels import ImagesU8
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all
+from p2pgan.plan.reading import has_secrets
 from p2pgan.plan.situation import has_own_images
+from p2pgan.plan.start import stored_config
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.evaluation import known_classes, synthetic_set
 from p2pgan.results.saved import Run
@@ -56,8 +61,8 @@ def train(
     on_step: Callable[[Step], None],
     on_interrupt: Callable[[], None] = lambda: None,
 ) -> Finished:
-    """Trains the run into the new folder `out`, as `simulate` does."""
-    limit = ProcessorLimit(cell.minutes)
+    """Trains the run as `simulate` does, into a folder that is new or that `can_go_on`."""
+    limit, directory = ProcessorLimit(cell.minutes), RunDirectory(out)
 
     def on_round(simulation: Simulation) -> None:
         limit.after_round(simulation)
@@ -65,10 +70,55 @@ def train(
 
     if cell.clock == "virtual":
         done = virtual.simulate(run, data_dir, out, on_step, on_interrupt)
+    elif directory.state.is_file():
+        plan = lockstep.prepared(run, data_dir)
+        length = {"iterations": stored_config(directory).iterations}  # a time limit changes it
+        plan = replace(plan, config=with_settings(plan.config, length))
+        done = lockstep.simulate(plan, data_dir, directory, on_round, on_interrupt)
     else:
         done = lockstep.simulate(run, data_dir, out, on_round, on_interrupt)
-    done.directory.state.unlink(missing_ok=True)  # comparisons restart stopped runs
+    if not done.summary["interrupted"]:
+        done.directory.state.unlink(missing_ok=True)  # a comparison never extends a run
     return done
+
+
+def is_whole(directory: RunDirectory) -> bool:
+    """Returns whether a run has finished, which only its summary shows."""
+    with suppress(RecordError):  # missing or incomplete
+        return directory.read_summary().get("interrupted") is False
+    return False
+
+
+def can_go_on(directory: RunDirectory, run: RunConfig | LoadedPlan, data_dir: Path) -> bool:
+    """Returns whether an unfinished run has saved a state that fits today's images."""
+    if not directory.state.is_file():
+        return False
+    plan = lockstep.prepared(run, data_dir)
+    # A private run that was killed has no budget for the steps that it would repeat.
+    if has_secrets(plan.config) and not directory.summary.is_file():
+        return False
+    with suppress(CheckpointError, ConfigError), lockstep.opened(directory, plan, 0, ranks=1):
+        stored_config(directory)  # it raises if the settings are damaged
+        return True
+    return False
+
+
+def aside_of(path: Path) -> Path:
+    """Returns the temporary name of a run that is being removed."""
+    return path.with_name(f".removed-{path.name}")
+
+
+def remove_run(path: Path, aside: Path | None = None) -> None:
+    """Deletes a run directory, after renaming it to `aside`, or else to its `aside_of`.
+
+    If the deletion is interrupted, the leftovers are then not mistaken for the user's own files.
+    """
+    try:
+        shutil.rmtree(path.rename(aside or aside_of(path)))
+    except OSError as error:
+        raise RecordError(
+            message=f"cannot remove the unfinished run: {error.strerror or error}", at=str(path)
+        ) from None
 
 
 _TAUGHT_MAX: Final = 2000

@@ -1,4 +1,4 @@
-"""Submits, watches and cancels jobs. Only this module uses `submitit` and Slurm.
+"""Submits, watches and cancels jobs. Only this module uses `submitit`.
 
 `submitit` watches jobs with `sacct`, which needs an accounting database that small clusters lack,
 and it mistakes a preempted job for a live one. This module therefore asks `squeue` which jobs are
@@ -7,6 +7,7 @@ alive, and asks `sacct` only about jobs that `squeue` has forgotten.
 
 import io
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -14,7 +15,7 @@ from contextlib import redirect_stderr, suppress
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, Protocol
 
-from p2pgan.comparison.cluster.job import Status, Submission, command, lock_of
+from p2pgan.comparison.cluster.job import TIME_IS_SHORT, Status, Submission, command, lock_of
 from p2pgan.comparison.cluster.options import Cluster
 from p2pgan.comparison.directory import try_lock
 from p2pgan.errors import ConfigError, P2PGanError
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 
 ARRAY_MAX: Final = 1000
 """The maximum number of jobs in an array, which Slurm's usual `MaxArraySize` allows."""
+
+NOTICE_S: Final = 120
+"""How long before its time limit a job is told, so that it can end its round and save."""
 
 ANSWER_S: Final = 60.0
 LOCAL_MINUTES: Final = 10 * 365 * 24 * 60
@@ -119,7 +123,9 @@ class Slurm:
         from submitit.core.utils import FailedJobError, FailedSubmissionError
 
         asked = {key: value or True for key, value in self._cluster.sbatch.items()}
-        executor = SlurmExecutor(submission.folder)
+        asked |= {"requeue": True, "signal": f"B:{TIME_IS_SHORT}@{NOTICE_S}"}
+        # That signal goes to the batch shell, whose place the job takes.
+        executor = SlurmExecutor(submission.folder, python=f"exec {shlex.quote(sys.executable)}")
         executor.update_parameters(
             job_name=submission.folder.name,
             cpus_per_task=threads,
@@ -127,8 +133,8 @@ class Slurm:
             time=None,  # the partition's, not five minutes
             wckey=None,
             stderr_to_stdout=True,
-            use_srun=False,  # the signal before the time limit goes to steps and would end a run
-            additional_parameters={"no-requeue": True, **asked},
+            use_srun=False,
+            additional_parameters=asked,
         )
         count = len(submission.record.runs)
         commands = [command(submission.order(index), threads) for index in range(count)]

@@ -1,18 +1,22 @@
 """A job: its order (which run to train), its process, and the record of its submission.
 
 `submitit` pickles only a call of `os.execv` with `command`. The job is therefore a fresh
-interpreter, which handles signals like any simulation and leaves no pickled result.
+interpreter, which handles signals like any simulation and leaves no pickled result. Before
+Slurm's time limit it saves its run and requeues itself, and its next start goes on from there.
 """
 
 import hashlib
 import json
 import os
 import secrets
+import signal
+import subprocess
 import sys
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from threading import Event
 from typing import Annotated, Final, NamedTuple
 
 import msgspec
@@ -21,17 +25,22 @@ import torch
 from p2pgan.comparison.cluster.options import EngineName
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, try_lock
 from p2pgan.comparison.grid import PlannedRun
-from p2pgan.comparison.training import Step, prepared, train
+from p2pgan.comparison.training import Step, can_go_on, is_whole, prepared, remove_run, train
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.files import write_atomic
 from p2pgan.plan.own_code.loading import admit, sources_of
 from p2pgan.plan.reading import held_images
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.text.escaping import printable
 from p2pgan.user_code import LINE_MAX
 
 EXIT_STOPPED: Final = 130
+
+TIME_IS_SHORT: Final = "USR2"
+"""The signal with which Slurm announces a job's time limit."""
 
 _PROGRAM: Final = (
     "import json, os, sys; sys.path[:], threads, order = json.loads(sys.argv[1]); "
@@ -119,21 +128,28 @@ def main(path: str) -> int:
 
     The last line on stderr says whether it finished, was stopped or failed.
     """
+    is_time_short, number = Event(), signal.Signals[f"SIG{TIME_IS_SHORT}"]
+    before = signal.signal(number, lambda *_: is_time_short.set())
     try:
-        is_whole = _train(Path(path))
+        is_finished = _train(Path(path), is_time_short)
     except P2PGanError as error:
         sys.stderr.write(f"error: {error}\n")
         return 1
     except KeyboardInterrupt:
-        is_whole = False
-    sys.stderr.write("finished\n" if is_whole else "stopped before its end\n")
-    return 0 if is_whole else EXIT_STOPPED
+        is_finished = False
+    finally:
+        signal.signal(number, before)
+    sys.stderr.write("finished\n" if is_finished else "stopped before its end\n")
+    return 0 if is_finished else EXIT_STOPPED
 
 
-def _train(path: Path) -> bool:
+def _train(path: Path, is_time_short: Event) -> bool:
     def on_step(step: Step) -> None:
         if order.is_local and not path.exists():
             raise KeyboardInterrupt
+        if is_time_short.is_set() and isinstance(step, Simulation):
+            is_time_short.clear()
+            _requeue(step)
 
     order = _read(path)
     with ExitStack() as stack:
@@ -152,8 +168,29 @@ def _train(path: Path) -> bool:
             admit(code.key, code.source)
         plan = prepared(PlannedRun(order.cell, order.config), Path(order.data_dir))
         sys.stderr.writelines(f"{line}\n" for line in plan.placement.lines())
-        done = train(order.cell, plan, Path(order.data_dir), Path(order.out), on_step)
+        directory = RunDirectory(Path(order.out))
+        if is_whole(directory):  # Slurm has requeued a job that had just finished
+            return True
+        if directory.path.exists() and not can_go_on(directory, plan, Path(order.data_dir)):
+            remove_run(directory.path)
+        done = train(order.cell, plan, Path(order.data_dir), directory.path, on_step)
     return not done.summary["interrupted"]
+
+
+def _requeue(simulation: Simulation) -> None:
+    """Saves the run, hands the job back to Slurm's queue, and then raises `KeyboardInterrupt`.
+
+    The job trains on instead if Slurm refuses, or if its next start would get no further.
+    """
+    plan = simulation.plan
+    if plan.config.engine.resumable and simulation.round < plan.rounds:
+        simulation.checkpoint()  # Slurm leaves a requeued job little time
+        # The plain id of an array's last job stands for the whole array.
+        array, index = map(os.environ.get, ("SLURM_ARRAY_JOB_ID", "SLURM_ARRAY_TASK_ID"))
+        job = f"{array}_{index}" if array else os.environ["SLURM_JOB_ID"]
+        with suppress(OSError, subprocess.CalledProcessError):
+            subprocess.run(["scontrol", "requeue", job], check=True)
+            raise KeyboardInterrupt
 
 
 def _read(path: Path) -> Order:

@@ -17,7 +17,7 @@ RESERVED: Final = {
         ("nodes", "ntasks", "ntasks-per-node", "ntasks-per-gpu"),
         "omit it; each run is a single task",
     ),
-    **dict.fromkeys(("requeue", "no-requeue"), "repeat the command to train preempted runs"),
+    **dict.fromkeys(("requeue", "no-requeue"), "omit it; jobs are requeued, and go on"),
     **dict.fromkeys(("output", "error", "open-mode"), "omit it; the logs go to `jobs/`"),
     "array": "use `--jobs` to limit how many jobs run at once",
     **dict.fromkeys(("job-name", "chdir", "signal", "clusters", "wrap"), ""),
@@ -41,6 +41,12 @@ class Cluster(NamedTuple):
     def asks_for_gpus(self) -> bool:
         counts = [value for key, value in self.sbatch.items() if key.startswith("gpus")]
         return any(count != "0" for count in counts) or "gpu" in self.sbatch.get("gres", "")
+
+    def device_for(self, asked: str) -> str:
+        """Returns the device on which a job will train, whatever the submitting machine has."""
+        if asked != "auto":
+            return asked
+        return "cuda" if self.asks_for_gpus else "cpu"
 
 
 def cluster_from(engine: object, jobs: object, sbatch: object) -> Cluster | None:

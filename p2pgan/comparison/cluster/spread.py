@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from p2pgan.comparison.cluster.engines import Engine, SchedulerError, check_available, engine_of
 from p2pgan.comparison.cluster.job import Status, Submission, open_submissions, order_of
 from p2pgan.comparison.cluster.options import ENGINES, Cluster, EngineName
-from p2pgan.comparison.directory import Cell, ComparisonDirectory
+from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.system.signals import Interrupt
@@ -50,7 +50,7 @@ class JobWatcher(Protocol):
         """Called when a job has finished its run, with the run's summary and directory."""
 
     def job_failed(self, failure: Failure) -> None:
-        """Called when a job has failed. The next `p2pgan compare` trains that run again."""
+        """Called when a job has failed. The next `p2pgan compare` goes on with that run."""
 
 
 @dataclass
@@ -97,13 +97,13 @@ class Spread:
         self._jobs: dict[str, _Job] = {}
         self._is_cancelled = self._is_silent = False
 
-    def run(self, todo: Sequence[PlannedRun], clear: Callable[[Cell], None]) -> bool:
+    def run(self, todo: Sequence[PlannedRun], clear: Callable[[PlannedRun], None]) -> bool:
         """Trains the runs in `todo` as jobs, and returns whether Ctrl-C canceled some of them.
 
         Args:
             todo: the runs, in submission order. If an earlier `p2pgan compare` left an active job
                 for one of them, that job is awaited instead of submitting another.
-            clear: removes the files of an unfinished run.
+            clear: removes the files of an unfinished run that cannot go on.
         Raises:
             P2PGanError: if the scheduler or the disk fails. Submitted jobs keep running.
         """
@@ -135,7 +135,7 @@ class Spread:
         if self._jobs:
             self._watcher.noted(f"waiting for {len(self._jobs)} of an earlier call's jobs")
 
-    def _submit(self, clear: Callable[[Cell], None]) -> None:
+    def _submit(self, clear: Callable[[PlannedRun], None]) -> None:
         name = self._cluster.engine
         while self._waiting:
             threads = self._orders[self._waiting[0]].threads
@@ -145,7 +145,7 @@ class Spread:
             if not (runs := alike[: self._engines[name].room(live, threads)]):
                 return
             for run in runs:
-                clear(self._planned[run].cell)
+                clear(self._planned[run])
             submission = Submission.create(
                 self._directory, name, {r: self._orders[r] for r in runs}
             )

@@ -14,6 +14,7 @@ SCRIPTS = {
     "squeue": "cat queue",
     "sacct": "cat accounts",
     "scancel": 'echo "$@" >> cancelled; sed "s/|.*/|CANCELLED/" queue > next; mv next queue',
+    "scontrol": 'echo "$@" >> controlled',
     "srun": "exit 1",
 }
 """A file `NAME.error` makes a command fail with its text. The first job has the id 7."""
@@ -25,7 +26,7 @@ class StandIn:
         self.steps = []
         """What happens in each pause of a comparison; one that pauses more often fails."""
         folder.mkdir()
-        for name in ("submitted", "queue", "accounts", "cancelled"):
+        for name in ("submitted", "queue", "accounts", "cancelled", "controlled"):
             (folder / name).touch()
         for name, line in SCRIPTS.items():
             failing = f"if [ -e {name}.error ]; then cat {name}.error >&2; exit 1; fi"

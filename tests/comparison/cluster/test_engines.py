@@ -18,7 +18,7 @@ def test_the_script_asks_for_what_was_given_and_no_time_of_its_own(slurm, tmp_pa
     Slurm(Cluster("slurm", 2, {"partition": "gpu", "gpus": "1", "exclusive": ""})).submit(made, 4)
     asked = {line.removeprefix("#SBATCH --") for line in slurm.script.read_text().splitlines()}
     assert asked >= {"array=0-2%2", "partition=gpu", "gpus=1", "exclusive", "cpus-per-task=4"}
-    assert asked >= {"no-requeue", f"output={made.folder}/%A_%a_0_log.out"}
+    assert asked >= {"requeue", "signal=B:USR2@120", f"output={made.folder}/%A_%a_0_log.out"}
     assert not [line for line in asked if line.startswith(("time", "wckey", "srun"))]
     assert made.log(2) == made.folder / "7_2_0_log.out"
 

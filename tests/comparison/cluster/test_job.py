@@ -75,7 +75,7 @@ def test_the_exit_status_says_whether_the_run_is_whole(
     monkeypatch.setattr("p2pgan.sim.lockstep.run.simulate", lambda *_: done)
     assert job.main(str(plain_order)) == status
     assert capsys.readouterr().err.splitlines()[-1] == said
-    assert not done.directory.state.exists()
+    assert done.directory.state.exists() == is_interrupted
 
 
 def test_an_order_that_another_job_holds_is_not_trained_twice(plain_order, monkeypatch):

@@ -1,7 +1,9 @@
 """A comparison as jobs, from the user's side."""
 
+import itertools
 import re
 import signal
+from contextlib import nullcontext
 from pathlib import Path
 
 import numpy as np
@@ -11,9 +13,12 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
-from p2pgan.comparison.cluster import engines, spread
+from p2pgan.comparison.cluster import engines, job, spread
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.sim.lockstep.gossip import Lockstep
 from tests.api.given import pair, pixels
 from tests.comparison.cluster.given import PAIR
+from tests.gpu import stand_in
 
 pytestmark = pytest.mark.slow
 
@@ -41,8 +46,8 @@ def finishing(slurm, *jobs):
     """A step in which these jobs of the last submission, by id, train and complete."""
 
     def step():
-        assert [slurm.train(int(job.partition("_")[2] or 0)) for job in jobs] == [0] * len(jobs)
-        slurm.write("queue", *(f"{job}|COMPLETED" for job in jobs))
+        assert [slurm.train(int(one.partition("_")[2] or 0)) for one in jobs] == [0] * len(jobs)
+        slurm.write("queue", *(f"{one}|COMPLETED" for one in jobs))
 
     return step
 
@@ -64,6 +69,100 @@ def test_a_job_gets_own_code_and_images_and_equals_a_local_run_to_the_bit(slurm)
     timeless = {"speed.processor_s": None}
     assert there.scores[0] | timeless == here.scores[0] | timeless
     assert not list(there.path.rglob("*.pkl"))
+
+
+@pytest.fixture
+def played(monkeypatch):
+    """The rounds that were played. Slurm announces a time limit in the second of them."""
+    rounds, play = [], Lockstep._play_round
+
+    def counted(simulation):
+        play(simulation)
+        rounds.append(simulation.round)
+        if len(rounds) == 2:
+            signal.raise_signal(signal.Signals[f"SIG{job.TIME_IS_SHORT}"])
+
+    monkeypatch.setattr(Lockstep, "_play_round", counted)
+    monkeypatch.setenv("SLURM_ARRAY_JOB_ID", "7")
+    monkeypatch.setenv("SLURM_ARRAY_TASK_ID", "0")
+    return rounds
+
+
+def test_a_job_requeues_itself_at_its_time_limit_and_goes_on_to_the_same_bits(slurm, played):
+    def time_limit():
+        assert slurm.train(0) == job.EXIT_STOPPED
+        assert slurm.lines("controlled") == ["requeue 7_0"]
+        slurm.write("queue", "7|PENDING")
+
+    slurm.steps = [time_limit, finishing(slurm, "7", "7")]
+    longer = {"iterations": 8, "seeds": 1, "engine": {"threads": 1}}
+    there = compared(**longer)
+    assert (states(there), played) == (["finished"], [1, 2, 3, 4])
+    here = compared(**longer, out="here", cluster=None)
+    name = "runs/gossip-n2-s0/nodes/0/checkpoint.safetensors"
+    assert (there.path / name).read_bytes() == (here.path / name).read_bytes()
+
+
+@pytest.mark.parametrize("why", ["refused", "last round", "no state"])
+def test_a_job_trains_on_if_requeuing_cannot_help(slurm, played, why):
+    if why == "refused":
+        slurm.write("scontrol.error", "Requested operation is presently disabled")
+    slurm.steps = [finishing(slurm, "7")]
+    iterations = 4 if why == "last round" else 8
+    found = compared(iterations=iterations, seeds=1, engine={"resumable": why != "no state"})
+    assert (states(found), slurm.lines("controlled")) == (["finished"], [])
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_the_same_call_goes_on_with_a_run_whose_job_has_failed(slurm, played, is_damaged):
+    def fails():
+        slurm.train(0)
+        slurm.write("queue", "7|TIMEOUT")
+
+    slurm.steps = [fails, finishing(slurm, "8")]
+    with pytest.warns(UserWarning, match="job 7 timeout"):
+        compared(iterations=8, seeds=1)
+    if is_damaged:
+        Path("out/runs/gossip-n2-s0/state.zip").write_text("torn")
+    assert states(compared(iterations=8, seeds=1)) == ["finished"]
+    assert played == [1, 2, *([1, 2] if is_damaged else []), 3, 4]
+
+
+def write_sites(side):
+    rng = np.random.default_rng(0)
+    for site, label in itertools.product("ab", ("cat", "dog")):
+        (folder := Path("sites", site, label)).mkdir(parents=True)
+        for number, image in enumerate(rng.integers(256, size=(30, side, side), dtype=np.uint8)):
+            Image.fromarray(image).save(folder / f"{number}.png")
+    return {"dataset": "sites:sites", "seeds": 1}
+
+
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize(
+    ("more", "has_gpu_here", "batch"),
+    [
+        ({"sbatch": {"gpus": 1}, "iterations": 4}, False, 24),
+        ({"sbatch": {"gres": "gpu:1"}, "device": "cuda", "minutes": 0.1}, False, 24),
+        ({"iterations": 4}, True, 6),
+    ],
+)
+def test_runs_are_planned_for_the_device_of_their_jobs(slurm, more, has_gpu_here, batch):
+    slurm.steps = [kill]
+    with stand_in() if has_gpu_here else nullcontext(), pytest.raises(KilledError):
+        p2pgan.compare(**GRID | write_sites(32) | more)
+    (cell,) = ComparisonDirectory(Path("out")).read().cells
+    assert cell.defaults["batch_size"] == batch
+
+
+def test_a_login_node_without_a_gpu_judges_what_jobs_have_trained_on_one(slurm):
+    def on_a_gpu():
+        with stand_in():
+            finishing(slurm, "7")()
+
+    slurm.steps = [on_a_gpu]
+    scored = {"score": {"samples": 20, "final_samples": 20}, "train": {"conditional": True}}
+    found = compared(**write_sites(8), **scored, device="cuda", sbatch={"gpus": 1})
+    assert "usefulness" in p2pgan.open(found.path / "runs/gossip-n2-s0").summary
 
 
 def test_a_preempted_job_is_named_and_only_its_run_is_submitted_again(slurm):
