@@ -74,6 +74,9 @@ class ExchangeSettings(TypedDict, total=False):
     fixed_points: bool
     """With `exchange.draw=permutation`, allow a node to be drawn as its own partner, as in the
     thesis."""
+    round_max: int
+    """Paired daemons lengthen their rounds up to so many iterations, until transfers take little of
+    the time. 0: only the rounds of a run with `minutes` grow, to at most eight usual ones."""
     fanout: int
     """Number of neighbors that a node pushes to. More neighbors mix faster, and traffic grows in
     proportion."""
@@ -781,7 +784,7 @@ class Settings(TypedDict, total=False):
     exchange_every: int | None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
     `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). With `minutes`, paired daemons
-    make fewer on slow machines, and up to eight times as many on slow links."""
+    make fewer on slow machines. On slow links they make more (`exchange.round_max`)."""
     exchange_epochs: float | None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: int | None

@@ -277,6 +277,8 @@ class Planner:
     def _given_in(self, run: PlannedRun, grid: Grid) -> set[str]:
         """Returns the keys that the user has chosen for a run."""
         given = {*self._given, *run.cell.vary, *flat(grid.variants.get(run.cell.variant, {}))}
+        if "exchange_every" in grid.vary:  # rounds that grew would blur what is compared
+            given.add("exchange.round_max")
         return given | {"batch_size"} if TOTAL_BATCH in given else given
 
     def _request(self, config: RunConfig, clock: Clock, given: Collection[str]) -> Request:

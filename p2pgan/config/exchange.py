@@ -112,6 +112,9 @@ class ExchangeConfig(Table, frozen=True, kw_only=True):
     fixed_points: bool = True
     """With `exchange.draw=permutation`, allow a node to be drawn as its own partner, as in the
     thesis."""
+    round_max: Annotated[int, COUNT, IF_SET] = 0
+    """Paired daemons lengthen their rounds up to so many iterations, until transfers take little of
+    the time. 0: only the rounds of a run with `minutes` grow, to at most eight usual ones."""
     fanout: Annotated[int, SOME] = 1
     """Number of neighbors that a node pushes to. More neighbors mix faster, and traffic grows in
     proportion."""

@@ -122,7 +122,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     exchange_every: Annotated[int | None, SOME] = None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
     `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). With `minutes`, paired daemons
-    make fewer on slow machines, and up to eight times as many on slow links."""
+    make fewer on slow machines. On slow links they make more (`exchange.round_max`)."""
     exchange_epochs: Annotated[float | None, POSITIVE] = None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: Annotated[int | None, SOME] = None

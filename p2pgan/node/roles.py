@@ -247,6 +247,7 @@ def _with_slow_links(settings: PeerSettings, plan: Plan) -> PeerSettings:
     """Adds how the peer saves traffic: by fewer transfers, and by sending only changes."""
     return replace(
         settings,
+        round_max=plan.round_max,
         is_paced=plan.model.kind.traits.is_paced,
         encoded_max=plan.copies(plan.algorithm.mixed).most_bytes if plan.change_codecs else 0,
         slow_transfer_s=None if plan.sparse else _slow_transfer_s(plan),

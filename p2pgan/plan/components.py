@@ -416,6 +416,11 @@ def readers(run: Choices) -> list[Reader]:
             "permutations in lockstep", run.is_lockstep and not is_pushing, "exchange.fixed_points"
         ),
         Reader(
+            "pairs in virtual time or with daemons",
+            exchange.draw == "pairs" and run.has_own_pace,
+            "exchange.round_max",
+        ),
+        Reader(
             "a last step at the nodes' own pace",
             config.final != "none" and run.reads("final") and run.has_own_pace,
             "daemon.final_",

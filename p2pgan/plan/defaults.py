@@ -150,6 +150,8 @@ TABLE: Final = (
     _Row(("joint", "md-gan"), {"md.images": "bytes"}, "about a third of the traffic"),
     _Row(("joint", "pairs"), {"exchange_every": 4}, "pairs need two rounds to mix four sites",
         unless=("period in passes",)),
+    _Row(("joint", "pairs", "rounds of four"), {"exchange.round_max": 256},
+        "a GPU need not wait for its links"),
     _Row(("joint",), {"exchange_every": 8}, _TUNED, unless=("period in passes", "alone")),
     _Row(("joint",), {"codec.format": "int8"}, _LESS_TRAFFIC, unless=("alone", "md-gan")),
     _Row(("joint", "peers", "partners for all"), {"exchange.fixed_points": False}, _TUNED),

@@ -284,6 +284,11 @@ class Plan(ABC):
         return -(-self.config.iterations // self.exchange_every)
 
     @property
+    def round_max(self) -> int:
+        """The iterations up to which rounds grow at the nodes' own pace; 0 if that is off."""
+        return self.config.exchange.round_max if self.is_paired else 0
+
+    @property
     def limit_s(self) -> float:
         """The time after which nodes at their own pace stop training; infinite if there is none."""
         return 60 * (self.config.minutes or math.inf)

@@ -125,6 +125,7 @@ class Situation:
             "many nodes": (config.nodes or 0) > _MANY_NODES,
             "sparse codec": config.codec.sparse not in ("auto", "none"),
             "period in passes": config.exchange_epochs is not None or chosen.has_own_period,
+            "rounds of four": config.exchange_every == 4,
             "conditional": config.train.conditional,
             "hinge or nonsaturating": config.train.loss in ("hinge", "nonsaturating"),
             "other draw": kind.is_site_model and _has_other_draw(config),

@@ -28,7 +28,7 @@ from msgspec import UNSET, UnsetType
 from p2pgan.record.schema import MissingReason
 from p2pgan.types import MOST_WEIGHT, Net
 
-PROTOCOL_VERSION: Final = 7
+PROTOCOL_VERSION: Final = 8
 """Increase this with every change of a message or of its meaning. Nodes must agree on it."""
 
 MAX_NAME_CHARS: Final = 128
@@ -390,7 +390,7 @@ class Speed(msgspec.Struct, frozen=True, array_like=True):
     round: Count
     iteration_s: Seconds
     length: Count = 0
-    """The iterations of the round that suits the node; 0 stands for `exchange_every`."""
+    """The iterations of the round that suits the node; 0 if it proposes none."""
 
 
 class Offer(_Message, frozen=True, kw_only=True, tag="offer"):
@@ -407,6 +407,8 @@ class Offer(_Message, frozen=True, kw_only=True, tag="offer"):
     """The time of one of the sender's iterations; 0 if it is unknown."""
     length: Count = 0
     """The iterations of the round that suits the sender, as in `Speed`."""
+    iterations: Count = 0
+    """The sender's iterations at the end of its round; 0 unless rounds of iterations may grow."""
     fastest: Speed | None = None
     """The other node with the shortest such round that the sender knows of, in a timed run."""
     used_s: Seconds = 0.0

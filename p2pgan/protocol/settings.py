@@ -468,6 +468,8 @@ class PeerSettings(NodeSettings):
     """Whether the node adapts to slow links. A link then gets no push during its last transfer, and
     timed rounds grow for a mature generator, so that transfers take little of the time.
     """
+    round_max: int = 0
+    """The iterations up to which a paired node's rounds grow to suit its links, or 0."""
     inherits: bool = False
     """Whether a node of a new run may take the result of a finished one."""
     is_fresh: bool = False

@@ -251,3 +251,12 @@ def test_only_a_run_with_the_second_critic_fetches_its_weights(settings, needs_d
     config, fetched = config_from({"model": "joint-16"} | settings, at="test"), []
     fetch_model_weights(config, lambda file, name: fetched.append(file))
     assert fetched == [resnet.WEIGHTS, *[dino.WEIGHTS] * needs_dino]
+
+
+def test_the_default_models_rounds_may_grow_unless_they_have_another_length(tmp_path):
+    np.save(
+        tmp_path / "x.npy", np.random.default_rng(0).integers(256, size=(40, 32, 32), dtype="u1")
+    )
+    own = {"data": str(tmp_path / "x.npy"), "nodes": 4}
+    assert best(**own)["exchange.round_max"] == 256
+    assert "exchange.round_max" not in best(**own, exchange_every=16) | best(exchange_every=4)

@@ -181,17 +181,12 @@ class JointTask:
         for learner in self._learners:
             learner.critic = critic.Critic(is_trial=True)
 
-    def begin_round(self, iterations: int) -> None:
-        """Begins a round of this length, in a run whose rounds vary."""
-        for learner in self._learners:
-            learner.began, learner.period = learner.descent.steps, iterations
-            learner.attendance.patience = max(_PATIENCE_MIN, _PATIENCE_ROUNDS * iterations)
-
     def align(self, node: int, played: int, length: int | None = None) -> None:
         """Makes a node's rounds end at its exchanges, of which the last was `played` steps ago."""
         learner = self._learners[node]
         if length is not None:
             learner.began, learner.period = learner.descent.steps - played, length
+            learner.attendance.patience = max(_PATIENCE_MIN, _PATIENCE_ROUNDS * length)
         elif self._played(learner) != played:
             learner.began = learner.descent.steps - played
             learner.drift_P.zero_()

@@ -324,6 +324,7 @@ class FreshPairs(SharedWork):
                 iteration_s=pace.iteration_s,
                 length=pace.proposal.length,
                 fastest=pace.fastest,
+                iterations=pace.span.stop,
                 used_s=min(pace.limit.used_s(self.core.now), MAX_SECONDS),
             )
             self.core.emit(Send(peer=peer, message=offer))
@@ -411,6 +412,8 @@ class FreshPairs(SharedWork):
         (peer, group), partner, settings = key, self._partners[key], self.settings
         offer, nets = partner.offer, settings.groups[group]
         self._close_offer(key)
+        if offer is not None:
+            self._pace.met(offer.iterations)
         self._has_missed, partner.backoff, partner.unawaited = False, 0, 0
         del self._awaited[key]
         is_free = offer is None or offer.state != "busy"

@@ -1,10 +1,10 @@
 """How many iterations a peer makes in a round, so that unequal machines train together.
 
-With a number of iterations, all rounds have the same length and fast nodes wait for slow ones. With
-a time limit, each node proposes a round: `exchange_every` iterations, or more to suit its links and
-its slower neighbors. The proposal that takes the least time holds, and every node makes as many
-iterations as fit. Nodes pass on that proposal as it was made, and never a time derived from it,
-because noise would then shorten the rounds again and again.
+Each paired node proposes a round: `exchange_every` iterations, or more to suit its links. With a
+time limit, the proposal that takes the least time holds, and every node makes as many iterations as
+fit. With a number of iterations, the proposal with the fewest holds, and fast nodes wait for slow
+ones; such rounds grow only in a run that has a `round_max`. Nodes pass on a proposal as it was
+made, and never a time derived from it, because noise would then shorten the rounds again and again.
 """
 
 import math
@@ -53,6 +53,13 @@ MATURE_MAX, _MATURE_TRANSFERS = 8, 12
 _MATURE_FROM: Final = 480
 """The iterations after which a generator is mature, counting those of the run it starts from."""
 
+_BRIEF_S: Final = 1.5
+"""With a `round_max`, rounds as brief as a GPU's grow up to this time as if they were mature."""
+
+_GROWS_FROM: Final = 32
+"""A round grows toward `round_max` only as far as the generator has trained beyond this age, since
+young networks drift apart the fastest."""
+
 _FOR_A_NEIGHBOR_MAX: Final = 2
 """The longest round, in usual ones, that lets a slow neighbor make one iteration in it."""
 
@@ -69,9 +76,9 @@ _OVERTIME_ROUNDS, _OVERTIME_MAX_S = 2, 10.0
 class Pace:
     """Decides how long a node's rounds are, when it scores, and when its time is over."""
 
-    __slots__ = ("_is_mature", "_measured", "_rounds", "_scores", "_settings", "_speeds",
-                 "_unscored", "is_regular", "is_scored", "iteration_s", "limit", "transfer_s",
-                 "used_s")  # fmt: skip
+    __slots__ = ("_age", "_front", "_measured", "_rounds", "_scores", "_settings", "_speeds",
+                 "_unscored", "is_regular", "is_scored", "iteration_s", "limit", "span",
+                 "transfer_s", "used_s")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
         self._settings, self.limit = settings, TimeLimit(settings.limit_s)
@@ -83,42 +90,77 @@ class Pace:
         """Whether the generator is scored after that round."""
         self.is_regular = not (self.limit.is_set and settings.pairing)
         """Whether all rounds have ended at multiples of `exchange_every`."""
-        self._rounds, self._is_mature = 0, False
+        self._rounds, self._age = 0, 0.0
+        self.span = range(0)
+        """The iterations of the current round, if the run has a number of them and may grow."""
+        self._front = 0
+        """The iterations that the node's last partner had made at their meeting."""
         self.iteration_s = 0.0
         """The recent time of an iteration; 0 until it is known."""
         self._measured = 0.0
         """The iterations that this time is a mean of, with older ones discounted."""
         self._speeds: dict[str, Speed] = {}
-        """The latest speeds of the fastest other machines, in a run with a time limit."""
+        """The latest speeds of the fastest other machines, if the nodes propose rounds."""
         self.transfer_s = 0.0
         """The recent time of a transfer on the node's best link."""
 
     @property
+    def _may_grow(self) -> bool:
+        """Whether rounds grow although the run has a number of iterations."""
+        return bool(self._settings.round_max) and not self.limit.is_set
+
+    def _has_grown(self, rounds: int, iterations: int) -> bool:
+        """Returns whether usual rounds cannot have brought a node so far."""
+        return self._may_grow and iterations > (rounds + 1) * self._settings.exchange_every
+
+    def _size(self, proposal: Speed) -> float:
+        return _round_s(proposal) if self.limit.is_set else proposal.length
+
+    @property
     def fastest(self) -> Speed | None:
         """The shortest proposal of another node that this one has lately heard of."""
-        return min(self._speeds.values(), key=_round_s, default=None)
+        return min(self._speeds.values(), key=self._size, default=None)
 
     @property
     def proposal(self) -> Speed:
-        """The round that suits this node."""
-        length = usual = self._settings.exchange_every
-        if self.limit.is_set and self.iteration_s:
+        """The round that suits this node.
+
+        Without a time limit it is that of a mature generator, which each node shortens by its age
+        itself, since a proposal is passed on long after it was made. It is 0 before any transfer.
+        """
+        settings = self._settings
+        length = usual = settings.exchange_every
+        for_link = _MATURE_TRANSFERS * self.transfer_s / (self.iteration_s or math.inf)
+        if self._may_grow:
+            length = math.ceil(min(max(usual, for_link), settings.round_max)) if for_link else 0
+        elif self.limit.is_set and self.iteration_s:
             ratios = (one.iteration_s / (SLACK * self.iteration_s) for one in self._speeds.values())
             for_neighbors = [one for one in ratios if one <= _FOR_A_NEIGHBOR_MAX * usual]
-            transfers = _MATURE_TRANSFERS if self._is_mature else _TRANSFERS_IN_ROUND
-            for_link = transfers * self.transfer_s / self.iteration_s
-            longest = self._longest(is_mature=self._is_mature)
-            length = math.ceil(min(max(usual, for_link, *for_neighbors), longest))
-        return Speed(self._settings.identity.node, self._rounds, self.iteration_s, length)
+            wanted = max(usual, self._for_age(for_link, self.iteration_s), *for_neighbors)
+            length = math.ceil(min(wanted, _longest(settings, self._age)))
+        return Speed(settings.identity.node, self._rounds, self.iteration_s, length)
 
-    def _longest(self, *, is_mature: bool) -> int:
-        """Returns the most iterations that a proposal may have."""
-        return (MATURE_MAX if is_mature else CATCH_UP_MAX) * self._settings.exchange_every
+    def _for_age(self, length: float, iteration_s: float) -> float:
+        """Returns the iterations that suit a link today, given those for a mature generator."""
+        if _is_mature(self._settings, self._age):
+            return length
+        brief = _BRIEF_S / iteration_s if self._settings.round_max else 0.0
+        return max(length / _MATURE_TRANSFERS * _TRANSFERS_IN_ROUND, min(length, brief))
 
     @property
     def agreed(self) -> Speed:
         """The proposal that holds."""
-        return min([self.proposal, *self._speeds.values()], key=_round_s)
+        own, usual = self.proposal, self._settings.exchange_every
+        proposals = [one for one in (own, *self._speeds.values()) if one.length]
+        if not proposals:
+            return replace(own, length=usual)
+        best = min(proposals, key=self._size)
+        if not self._may_grow:
+            return best
+        length = min(
+            self._for_age(best.length, best.iteration_s), _longest(self._settings, self._age)
+        )
+        return replace(best, length=max(1, int(length) // usual) * usual)
 
     @property
     def round_s(self) -> float:
@@ -151,6 +193,8 @@ class Pace:
             return min(rounds, settings.rounds - 1), 0
         if iterations >= settings.iterations:  # the last round may be shorter
             return settings.rounds, settings.iterations
+        if self._has_grown(rounds, iterations):
+            return rounds, iterations
         return iterations // settings.exchange_every, iterations
 
     def resumed_at(self, rounds: int, done: int) -> int:
@@ -166,9 +210,11 @@ class Pace:
             rounds -= 1
         fits = 0 <= rounds <= settings.rounds and 0 <= done <= settings.iterations
         begun = min(rounds * every, settings.iterations)
-        is_timed = self.limit.is_set  # timed rounds may have any length
-        is_behind = (is_timed or settings.pairing is not None) and 0 <= done <= begun
-        if not is_behind and not (fits and (is_timed or begun <= done <= begun + every)):
+        if self._has_grown(rounds, done) or (self._may_grow and done == settings.iterations):
+            self.is_regular = False
+        is_free = self.limit.is_set or self._may_grow  # such rounds may have any length
+        is_behind = (is_free or settings.pairing is not None) and 0 <= done <= begun
+        if not is_behind and not (fits and (is_free or begun <= done <= begun + every)):
             raise LocalProtocolError(
                 message=f"the checkpoint has {done} iterations in {rounds} rounds, which does "
                 f"not fit a run of {settings.iterations} iterations in rounds of {every}",
@@ -189,7 +235,10 @@ class Pace:
         """Reads the clock at the end of the round with the number `rounds`."""
         settings, self.used_s = self._settings, self.limit.used_s(now)
         before, self._scores = self._scores, self.limit.parts_over(settings.timed_scores, now)
-        by_rounds = rounds <= settings.rounds and settings.is_scored(rounds)
+        usual, passed = settings.exchange_every, range(rounds, rounds + 1)
+        if self._may_grow and not self.is_regular:  # scores are due by the usual rounds
+            passed = range(self.span.start // usual + 1, self.span.stop // usual + 1)
+        by_rounds = any(one <= settings.rounds and settings.is_scored(one) for one in passed)
         by_time = self._scores > before and self._unscored >= _UNSCORED_MIN
         self.is_scored = by_rounds or by_time
         self._unscored = 0 if self.is_scored else self._unscored + 1
@@ -210,14 +259,20 @@ class Pace:
 
     def hear(self, speed: Speed | None) -> None:
         """Takes the speed of a neighbor, or one that the neighbor has passed on."""
-        if speed is None or not self.limit.is_set or not self._is_valid(speed):
+        if speed is None or not self._is_valid(speed):
+            return
+        if not (self.limit.is_set or (self._may_grow and speed.length)):
             return
         if speed.round >= self._speeds.get(speed.node, speed).round:
-            longest = self._longest(is_mature=self._settings.is_paced)
+            longest = _longest(self._settings, age=math.inf)
             length = min(max(self._settings.exchange_every, speed.length), longest)
             self._speeds[speed.node] = replace(speed, length=length)
         if len(self._speeds) > _SPEEDS_KEPT:
-            del self._speeds[max(self._speeds.values(), key=_round_s).node]
+            del self._speeds[max(self._speeds.values(), key=self._size).node]
+
+    def met(self, iterations: int) -> None:
+        """Takes the iterations of a partner, so that a node that has fewer makes up for them."""
+        self._front = iterations
 
     def _is_valid(self, speed: Speed) -> bool:
         is_known = speed.iteration_s > 0 and speed.node != self._settings.identity.node
@@ -228,10 +283,12 @@ class Pace:
         settings = self._settings
         usual, left = settings.exchange_every, settings.iterations - iterations
         is_behind = settings.pairing is not None and iterations < rounds * usual
-        self.is_regular &= not is_behind
         # A newcomer or a slow machine has few iterations of its own, but the others' rounds.
-        age = settings.earlier_iterations + max(iterations, rounds * usual)
-        self._is_mature = settings.is_paced and age >= _MATURE_FROM
+        self._age = settings.earlier_iterations + max(iterations, rounds * usual)
+        common = self.agreed.length if self._may_grow else usual
+        self.is_regular &= common == usual and not (
+            is_behind or self._has_grown(rounds, iterations)
+        )
         if self.is_regular and self.limit.is_set:
             length = usual - iterations % usual
         elif self.is_regular:
@@ -243,8 +300,12 @@ class Pace:
             fitting = int(min(SLACK * self.round_s, left_s) / self.iteration_s)
             length = max(1, min(self.agreed.length, fitting))
         else:
-            due = math.ceil(left / (settings.rounds - rounds)) if rounds < settings.rounds else 0
-            length = min(max(usual, due), CATCH_UP_MAX * usual)
+            front = max(self._front, iterations, rounds * usual)
+            rounds_left = math.ceil((settings.iterations - front) / common)
+            due = math.ceil(left / rounds_left) if rounds_left > 0 else 0
+            length = min(max(common, due), CATCH_UP_MAX * common)
+        if self._may_grow:
+            self.span = range(iterations, iterations + min(length, left))
         return min(length, left)
 
 
@@ -272,6 +333,17 @@ class TimeNews:
             self.tell([link])
         self._pace.limit.hear(used_s, self._core.now)
         return used_s > own_s + TIME_NEWS_S
+
+
+def _is_mature(settings: PeerSettings, age: float) -> bool:
+    return (settings.is_paced or settings.round_max > 0) and age >= _MATURE_FROM
+
+
+def _longest(settings: PeerSettings, age: float) -> int:
+    """Returns the most iterations that a proposal may have, for a generator of this `age`."""
+    usual_ones = MATURE_MAX if _is_mature(settings, age) else CATCH_UP_MAX
+    least = settings.exchange_every * (usual_ones if settings.limit_s < math.inf else 1)
+    return max(least, int(min(settings.round_max, age - _GROWS_FROM)))
 
 
 def _round_s(speed: Speed) -> float:

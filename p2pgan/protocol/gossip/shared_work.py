@@ -347,7 +347,8 @@ class SharedWork(Strategy):
 
     def trained(self, iterations: int) -> None:
         """Adds a round of this length to the progress of the node's networks."""
-        whole = self._pace.agreed.length * (_WHOLE_SHARE if self._pace.limit.is_set else 1)
+        pace, usual = self._pace, self.settings.exchange_every
+        whole = _WHOLE_SHARE * pace.agreed.length if pace.limit.is_set else usual
         gain = min(ROUND, int(ROUND * iterations / whole))
         before, settings = self.progress[0], self.settings
         counts_half = settings.is_couple and self.round < settings.rounds
@@ -448,7 +449,7 @@ class SharedWork(Strategy):
         # The lag is not saved, so the node counts as in step at its checkpoint.
         self.lag.trained = state.progress or 0
         self.lag.merged(0, self._pace.used_s)
-        if not self._pace.limit.is_set:  # it may have stopped within a round
+        if self._pace.is_regular:  # it may have stopped within a round
             self.trained(max(0, state.iterations - state.round * self.settings.exchange_every))
 
     # -- the end -----------------------------------------------------------------------------------

@@ -162,3 +162,67 @@ def test_timed_scores_come_at_equal_intervals_but_leave_rounds_to_train(round_s,
         pace.finish_round(round_, round_ * round_s)
         found += [round_] * pace.is_scored
     assert found == scored
+
+
+def growing(**more):
+    """Returns the pace of 1,000 iterations in rounds of 10, on a link that asks for long ones."""
+    node = Node(iterations=1000, pairing=lambda overlay: None, round_max=200, **more)
+    pace = Pace(node.settings)
+    pace.trained(1, 0.005)
+    pace.transfer_s = 5.0
+    return pace
+
+
+@pytest.mark.parametrize(("iterations", "length"), [(30, 10), (60, 20), (200, 160), (500, 200)])
+def test_a_round_of_iterations_grows_with_the_generators_age(iterations, length):
+    assert growing().length(3, iterations) == length
+
+
+def test_the_proposal_with_the_fewest_iterations_holds_and_none_exceeds_the_limit():
+    pace = growing()
+    pace.hear(Speed("B", 3, 0.001, 10**6))
+    assert pace.fastest.length == 200
+    pace.hear(Speed("C", 3, 9.0, 50))
+    assert pace.length(3, 500) == 50
+
+
+@pytest.mark.parametrize(("partner", "length"), [(0, 200), (600, 300), (999, 600), (10**9, 200)])
+def test_a_node_spreads_what_it_has_fewer_than_its_partner_over_the_rounds_left(partner, length):
+    pace = growing()
+    pace.met(partner)
+    assert pace.length(3, 400) == length
+
+
+def test_grown_rounds_are_scored_as_often_as_usual_ones():
+    pace, done, scored = growing(is_scored=lambda rounds: rounds % 25 == 0), 200, []
+    for round_ in range(3, 8):
+        done += pace.length(round_, done)
+        pace.finish_round(round_ + 1, 0.0)
+        scored += [done] * pace.is_scored
+    assert scored == [360, 560, 760, 1000]
+
+
+@pytest.mark.parametrize("rounds", [12, 99])
+def test_a_run_with_grown_rounds_is_still_complete_when_it_resumes(rounds):
+    pace = growing()
+    assert pace.is_complete(pace.resumed_at(rounds, 1000), 1000)
+
+
+def test_a_newcomer_takes_the_round_of_a_neighbor_whose_rounds_have_grown():
+    assert growing().joined_at(12, 500) == (12, 500)
+
+
+def test_a_young_generator_on_a_slow_machine_keeps_short_rounds():
+    pace = Pace(Node(iterations=1000, pairing=lambda overlay: None, round_max=200).settings)
+    pace.trained(1, 1.0)
+    pace.transfer_s = 10.0
+    assert (pace.length(3, 400), pace.length(3, 500)) == (30, 120)
+
+
+def test_a_node_that_has_timed_no_transfer_follows_the_others():
+    pace = growing()
+    pace.transfer_s = 0.0
+    pace.hear(Speed("B", 3, 0.01, 0))
+    assert (pace.proposal.length, pace.length(3, 500)) == (0, 10)
+    pace.hear(Speed("C", 3, 0.01, 100))
+    assert pace.length(3, 500) == 100

@@ -110,7 +110,8 @@ class BoundedWaits(Invariant):
             case Phase.TRAINING:
                 most = MATURE_MAX if plan.model.kind.traits.is_paced else CATCH_UP_MAX
                 rounds = most if plan.is_paired else 1
-                return rounds * plan.exchange_every * self.ground.world.iteration_s(node)
+                iterations = max(rounds * plan.exchange_every, CATCH_UP_MAX * plan.round_max)
+                return iterations * self.ground.world.iteration_s(node)
             case Phase.SWAPPING:
                 return REPEAT_S if plan.is_paired else plan.config.swap.wait_s
             case Phase.SETTLING:
