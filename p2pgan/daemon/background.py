@@ -2,15 +2,15 @@
 
 The daemon runs in a forked process, which inherits the program's modules and images without
 pickling and has its own interpreter lock, random generators and threads. Neither CUDA nor autograd
-survives a fork on a machine with an accelerator, so there the daemon runs in threads. In both cases
-one pipe carries requests to the daemon and reports back from it.
+survives a fork on a machine with an accelerator, so there the daemon runs in threads, as it does in
+a program that has chosen `spawn`. In both cases one pipe carries requests to the daemon and reports
+back from it.
 """
 
 import atexit
 import multiprocessing
 import os
 import signal
-import sys
 import threading
 import traceback
 import warnings
@@ -28,6 +28,7 @@ from p2pgan.daemon.startup import Launch, Say
 from p2pgan.errors import P2PGanError
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.protocol import events as ev
+from p2pgan.system.children import may_fork, with_children
 from p2pgan.temporary import exit_at_once
 
 LOOK_S: Final = 0.1
@@ -36,8 +37,7 @@ LOOK_S: Final = 0.1
 
 def can_fork() -> bool:
     """Returns whether a forked copy of this process would be able to train."""
-    is_free = sys.platform == "linux" and not multiprocessing.current_process().daemon
-    return is_free and not torch.accelerator.device_count()
+    return may_fork() and not torch.accelerator.device_count()
 
 
 class Background:
@@ -146,7 +146,8 @@ class _Daemon:
                 signal.signal(number, signal.SIG_IGN)
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, lambda *_: self._terminate())
-        self.run()
+        with with_children():
+            self.run()
         exit_at_once(0)
 
     def run(self) -> None:

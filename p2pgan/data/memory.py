@@ -8,7 +8,6 @@ import copy
 import hashlib
 import itertools
 import secrets
-import sys
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import suppress
@@ -25,6 +24,7 @@ from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import MEMORY
 from p2pgan.data.examples import Examples
 from p2pgan.errors import DataError
+from p2pgan.system.children import may_fork
 
 _HELD_OUT_MAX: Final = 250
 _SIZE_UNKNOWN: Final = 1000
@@ -117,7 +117,7 @@ def _own_copy(loader: DataLoader[Any]) -> DataLoader[Any]:
     """Copies `loader`, keeping its data set but not sharing its random generator or workers."""
     kept = {id(one): one for one in (loader.dataset, loader.collate_fn, loader.worker_init_fn)}
     own = copy.deepcopy(loader, kept | {id(loader._iterator): None})
-    if own.num_workers and own.multiprocessing_context is None and sys.platform == "linux":
+    if own.num_workers and own.multiprocessing_context is None and may_fork():
         # Unlike Python's default, a fork needs no pickle of the lambdas or a notebook's classes.
         own.multiprocessing_context = "fork"
     return own

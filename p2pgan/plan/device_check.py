@@ -1,6 +1,7 @@
 """Tries a device against the CPU: whether it agrees, has room for a run, and how fast it is."""
 
 import dataclasses
+import gc
 import math
 import time
 from collections.abc import Iterator, Mapping
@@ -267,6 +268,16 @@ def with_room(plan: LoadedPlan, count: int) -> LoadedPlan:
         if not fitting:
             hint = "no batch fits, so free its memory, or use fewer nodes or smaller images"
     return dataclasses.replace(plan, placement=without_gpu(config, problem, hint))
+
+
+def free_gpus() -> None:
+    """Gives back the memory of all trials, for other processes that train on the same cards.
+
+    PyTorch keeps freed memory for its own process.
+    """
+    if torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
+        gc.collect()
+        torch.cuda.empty_cache()
 
 
 def _fits(plan: LoadedPlan, count: int, batch: int) -> bool:

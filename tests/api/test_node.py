@@ -9,6 +9,7 @@ import networkx as nx
 import numpy as np
 import pytest
 import torch
+from torch.utils.data import DataLoader
 
 import p2pgan
 from p2pgan.api import node as nodes
@@ -61,6 +62,29 @@ def test_two_nodes_exchange_though_each_lacks_a_class(either_way, graph, tmp_pat
     assert run.summary["received"] > 0
     assert a.status() == {"node": "0", "phase": "ended", "round": 30, "iterations": 60}
     assert surroundings() == before
+
+
+class Line(p2pgan.Task):
+    def __init__(self):
+        super().__init__()
+        self.net = torch.nn.Linear(3, 1)
+        self.sgd = torch.optim.SGD(self.parameters(), 0.01)
+
+    def step(self, batch):
+        self.sgd.zero_grad()
+        (loss := self.net(batch).square().mean()).backward()
+        self.sgd.step()
+        return loss
+
+
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")
+def test_a_loader_may_have_workers_which_do_not_outlast_the_node(tmp_path):
+    loader = DataLoader(torch.rand(64, 3), 8, num_workers=1, persistent_workers=True)
+    given = {"model": Line, "data": loader, "nodes": 1, "address": ANY, "out": tmp_path}
+    for iterations in (3, 12):  # a worker that lived on would hold the node's lock
+        with p2pgan.Node(0, iterations=iterations, resume=iterations > 3, **given) as node:
+            node.wait()
+        assert node.status()["iterations"] == iterations
 
 
 def test_it_is_steered_stopped_and_resumed(either_way, tmp_path, capsys):

@@ -10,6 +10,7 @@ import torch
 import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.directory import Local, keep_local, resumed_config, share_directory, unshared
+from p2pgan.daemon.up import supervisor
 from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import Cohort
@@ -196,6 +197,23 @@ def test_up_spreads_its_nodes_over_the_sound_cards(tmp_path, monkeypatch, device
             lines = spread_lines(family._placements)
     assert taken == [f"cuda:{number}" for number in cards]
     assert len(lines) == 1 + (broken is not None)
+
+
+def test_up_gives_back_the_memory_of_its_trials_before_its_nodes_start(tmp_path, monkeypatch):
+    events = []
+
+    def start(family):
+        events.append("start")
+        raise InterruptedError
+
+    monkeypatch.setattr(supervisor, "warm_up", lambda: None)
+    monkeypatch.setattr(supervisor.NodeProcesses, "start", start)
+    monkeypatch.setattr(torch.cuda, "empty_cache", lambda: events.append("freed"))
+    with stand_in(cards=2), monkeypatch.context() as patch:
+        patch.setattr(device_check, "fault_of", lambda *_: events.append("trial"))
+        with pytest.raises(InterruptedError):
+            supervisor.up(config(), Path(), tmp_path, on_progress=print, say=print)
+    assert events[-3:] == ["trial", "freed", "start"]
 
 
 def test_nodes_with_and_without_a_gpu_share_a_folder_and_keep_their_batches(tmp_path):

@@ -32,6 +32,7 @@ from p2pgan.daemon.startup import Launch
 from p2pgan.daemon.up.forks import listen
 from p2pgan.errors import P2PGanError, out_of_memory
 from p2pgan.plan.own_code.loading import admit
+from p2pgan.system.children import with_children
 
 STOP_EXTRA_S: Final = 10.0
 """Time beyond `daemon.drain_s` for a node to finish a training slice and save before a kill."""
@@ -82,7 +83,8 @@ def run_child(post: ChildPlan) -> None:
     try:
         for key, source in post.code:
             admit(key, source)
-        status = run_node(post.launch, lambda line: print(line, file=file))
+        with with_children():
+            status = run_node(post.launch, lambda line: print(line, file=file))
     except P2PGanError as error:
         print(f"p2pgan: {error}", file=file)
         status = 1

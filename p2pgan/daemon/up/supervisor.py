@@ -27,6 +27,7 @@ from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.plan.defaults import on_one_machine
+from p2pgan.plan.device_check import free_gpus
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.placement import spread_lines
 from p2pgan.plan.prepare import prepare, prepare_all
@@ -166,6 +167,7 @@ def up(
     ):
         for line in spread_lines(family._placements):
             say(line)
+        free_gpus()
         family.start()
         view = MergedView(say, warnings_only=not options.logs)
         view.names = site_names(family.directory)

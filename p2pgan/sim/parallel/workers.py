@@ -12,7 +12,6 @@ import atexit
 import mmap
 import multiprocessing
 import signal
-import sys
 import threading
 import warnings
 from collections.abc import Collection, Mapping, Sequence
@@ -32,6 +31,7 @@ from p2pgan.gan.layers import Layer
 from p2pgan.gan.losses import loss
 from p2pgan.gan.tasks import Losses
 from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.system.children import may_fork
 from p2pgan.system.signals import ENDING
 from p2pgan.temporary import exit_at_once
 from p2pgan.types import NETS, Net
@@ -70,7 +70,7 @@ def trainees(plan: LoadedPlan, nodes: Sequence[str]) -> Cohort | WorkerPool:
     # Autograd then refuses to run in a fork.
     if needs_autograd and torch.accelerator.device_count():
         count = 1
-    if count == 1 or not sys.platform.startswith("linux"):
+    if count == 1 or not may_fork():
         return plan.cohort(nodes)
     return WorkerPool(plan, nodes, count)
 
