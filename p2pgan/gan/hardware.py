@@ -16,11 +16,11 @@ import ctypes
 import itertools
 import platform
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Literal
+from typing import Any, Final, Literal
 
 import torch
 
@@ -34,7 +34,13 @@ from p2pgan.system.limits import CGROUPS, cpu_quota
 
 Precision = Literal["float32", "tf32"]
 
-_entered: list[tuple[str, bool]] = []
+_SWITCHES: Final = (
+    *("cuda.matmul", "cuda.conv", "cuda.rnn", "mkldnn.matmul"),
+    *("float32_matmul_precision", "cudnn_allow_tf32"),
+)
+"""The settings that `_switch` writes, as PyTorch's snapshots name them."""
+
+_entered: list[dict[str, Any]] = []
 """The TF32 settings that each active `products_in` found on entry. Threads exit in any order, and
 the last one restores the settings that the first one found."""
 
@@ -43,19 +49,19 @@ the last one restores the settings that the first one found."""
 def products_in(precision: Precision) -> Iterator[None]:
     """Temporarily turns TF32 on or off for CUDA matrix products and convolutions.
 
-    The setting is global to the process. PyTorch has an old and a new API for it, and reading the
-    old one fails once the new one has been used. This function uses the old API, and changes
-    nothing in a program that uses the new one.
+    The setting is global to the process. Afterward, what inherited its value from
+    `torch.backends.fp32_precision` does so again. Only the snapshots that PyTorch's own `flags` use
+    can restore that, since its public getters resolve the inheritance.
 
     Raises:
         ConfigError: if the GPU runs out of memory inside the `with` block.
     """
     before = None
     if torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
-        with EXCLUSIVE, suppress(RuntimeError):
-            before = torch.get_float32_matmul_precision(), torch.backends.cudnn.allow_tf32
+        with EXCLUSIVE:
+            before = torch.backends._get_fp32_precision_state(*_SWITCHES)
             _entered.append(before)
-            _switch("high" if precision == "tf32" else "highest", precision == "tf32")
+            _switch(is_tf32=precision == "tf32")
     try:
         yield
     except RuntimeError as error:
@@ -68,12 +74,15 @@ def products_in(precision: Precision) -> Iterator[None]:
     finally:
         if before is not None:
             with EXCLUSIVE:
-                _switch(*_entered.pop())
+                torch.backends._set_fp32_precision_state(_entered.pop())
 
 
-def _switch(products: str, rounds_convolutions: bool) -> None:
-    torch.set_float32_matmul_precision(products)
-    torch.backends.cudnn.allow_tf32 = rounds_convolutions
+def _switch(*, is_tf32: bool) -> None:
+    """Sets both of PyTorch's interfaces, since its older getters raise if the two disagree."""
+    torch.set_float32_matmul_precision("high" if is_tf32 else "highest")
+    torch.backends.cudnn.allow_tf32 = is_tf32
+    cudnn: Any = torch.backends.cudnn
+    cudnn.conv.fp32_precision = cudnn.rnn.fp32_precision = "tf32" if is_tf32 else "ieee"
 
 
 @cache

@@ -32,6 +32,27 @@ def test_switches_are_set_and_set_back(precision, value):
     assert switches() == before
 
 
+def precisions():
+    kinds = torch.backends.cuda.matmul, torch.backends.cudnn.conv, torch.backends.cudnn.rnn
+    return {kind.fp32_precision for kind in kinds}
+
+
+@pytest.mark.parametrize(("precision", "inside"), [("float32", "ieee"), ("tf32", "tf32")])
+@pytest.mark.parametrize("chosen", ["ieee", "tf32"])
+def test_a_run_and_the_switches_of_its_script_do_not_override_each_other(precision, inside, chosen):
+    before = torch.backends._get_fp32_precision_state()
+    try:
+        torch.backends.fp32_precision = chosen
+        with products_in(precision):
+            assert precisions() == {inside}
+            assert switches() == [inside == "tf32"] * 2
+        assert precisions() == {chosen}
+        torch.backends.fp32_precision = other = "ieee" if chosen == "tf32" else "tf32"
+        assert precisions() == {other}
+    finally:
+        torch.backends._set_fp32_precision_state(before)
+
+
 def test_switches_are_set_back_after_an_error():
     before = switches()
     with pytest.raises(RuntimeError), products_in("tf32"):
