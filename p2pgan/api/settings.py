@@ -75,8 +75,11 @@ class ExchangeSettings(TypedDict, total=False):
     """With `exchange.draw=permutation`, allow a node to be drawn as its own partner, as in the
     thesis."""
     round_max: int
-    """Paired daemons lengthen their rounds up to so many iterations, until transfers take little of
-    the time. 0: only the rounds of a run with `minutes` grow, to at most eight usual ones."""
+    """Paired daemons lengthen their rounds up to so many iterations, until they train twelve times
+    as long as a transfer takes. A round grows only as far as the generator has trained beyond its
+    first 32 iterations, and in the first 480 only to 1.5 seconds or three transfers. With
+    `iterations`, the shortest round that a node proposes holds, and `score.every` counts usual
+    rounds. 0: only rounds with `minutes` grow, to at most eight usual ones."""
     fanout: int
     """Number of neighbors that a node pushes to. More neighbors mix faster, and traffic grows in
     proportion."""
