@@ -37,7 +37,10 @@ _TRIALS: Final = (
     ("joint-64", "float32"),
     ("joint-64", "bfloat16"),
 )
-_STEPS: Final = 3
+_STEPS, _TRIES = 2, 5
+"""The steps that are compared, and how often they are repeated until the generator has changed.
+Each step of the default model multiplies rounding by about two, and three can fail a sound GPU."""
+
 _SHAKE: Final = 0.02
 
 _GENERAL_MODEL: Final = "cnn-mnist-small"
@@ -134,7 +137,7 @@ def _steps(plan: LoadedPlan) -> tuple[Cohort, Tensor]:
         return torch.cat([*map(family.probe, cohort.vectors["G"])])
 
     before = probed()
-    for _ in range(_STEPS):  # a generator may be a moving average that is updated only now and then
+    for _ in range(_TRIES):  # a generator may be a moving average that is updated only now and then
         cohort.train(_STEPS)
         if (change := probed() - before).any():
             break

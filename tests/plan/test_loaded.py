@@ -264,6 +264,7 @@ def test_the_architecture_of_another_model_differs():
 
 
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="no CUDA device")
+@pytest.mark.filterwarnings("ignore:Synchronization debug mode is a prototype")
 def test_a_round_on_a_gpu_never_waits_for_it():
     """Batches, latents and steps are queued ahead; one value read back would drain the queue."""
     cohort = experiment(device="cuda").cohort(["0", "1", "2"])
