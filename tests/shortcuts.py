@@ -64,7 +64,9 @@ def rough_releases(monkeypatch):
 def rough_audits(monkeypatch):
     """An audit looks at few samples, and hardly trains its classifiers and its planted leaks."""
     monkeypatch.setattr("p2pgan.images.audit.measures._PLANTING_STEPS", 5)
-    monkeypatch.setattr("p2pgan.images.audit.audited_sites._PLANTING_STEPS", 2)
+    monkeypatch.setattr("p2pgan.images.audit.joint._PLANTING_STEPS", 2)
+    monkeypatch.setattr("p2pgan.images.audit.joint._DRAWS", 200)
+    monkeypatch.setattr("p2pgan.images.audit.joint._SAMPLES", 30)
     monkeypatch.setattr("p2pgan.images.audit.report._SAMPLES", 50)
     monkeypatch.setattr("p2pgan.images.audit.report._SAMPLES_MIN", 50)
     monkeypatch.setattr("p2pgan.results.evaluation._SAMPLES_MIN", 50)

@@ -13,7 +13,9 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.gan.model import Model
 from p2pgan.seeds import go_to, position
+from p2pgan.stored.discriminators import Lengths
 from p2pgan.stored.state import FORMAT, current
 
 ARRAY: Final = 1
@@ -39,6 +41,14 @@ def unpacked(data: bytes, device: torch.device) -> Any:
         return torch.tensor(values, device=device) if code == TENSOR else values.copy()
 
     return msgspec.msgpack.decode(data, ext_hook=array)
+
+
+def current_piece(data: bytes, model: Model) -> bytes:
+    """Returns bytes from `packed`, in which all that follows a network's layout fits `model`."""
+    if not model.sites:
+        return data
+    lengths = Lengths(model.discriminator.parameters, model.discriminator.size)
+    return packed(lengths.current(unpacked(data, torch.device("cpu"))))
 
 
 def restored(value: Any, saved: Any) -> Any:

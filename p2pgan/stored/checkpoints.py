@@ -7,9 +7,11 @@
 
 A file of format 1 may hold the discriminator of a model that is now read only, or a classifier of
 revision 4 or less. Such a classifier sees pixels in [-1, 1], and its name now ends in `-signed`.
+In either format, the discriminator of a `joint-` model may lack its shared profile.
 """
 
-from typing import TYPE_CHECKING, Final
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 from torch import Tensor
@@ -17,9 +19,11 @@ from torch import Tensor
 from p2pgan.config.model_kind import SIGNED, model_kind
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.model import NO_DISCRIMINATOR, Model
+from p2pgan.stored.discriminators import Lengths
 
 if TYPE_CHECKING:
     from p2pgan.gan.checkpoint import CheckpointHeader
+    from p2pgan.gan.modules.layer import ModuleNetwork
 
 FORMAT: Final = 2
 
@@ -63,6 +67,8 @@ def current_tensors(
     """Returns a checkpoint's header and tensors as the `wanted` model takes them."""
     if model_kind(about.model).is_read_only:
         return about, {name: tensor for name, tensor in tensors.items() if name != "D"}
+    if wanted is not None and wanted.kind.is_joint:
+        return _with_shared_profile(about, tensors, wanted)
     if wanted is None or about.model != wanted.name + SIGNED:
         return about, tensors
     size = wanted.generator.size
@@ -73,6 +79,17 @@ def current_tensors(
     }
     about = msgspec.structs.replace(about, model=wanted.name, layout=wanted.digest())
     return about, tensors | converted
+
+
+def _with_shared_profile(
+    about: CheckpointHeader, tensors: dict[str, Tensor], wanted: Model
+) -> tuple[CheckpointHeader, dict[str, Tensor]]:
+    heads = cast("ModuleNetwork", wanted.discriminator)
+    earlier = replace(wanted, discriminator=replace(heads, outline=heads.outline[:-1]))
+    if about.layout != earlier.digest():
+        return about, tensors
+    about = msgspec.structs.replace(about, layout=wanted.digest())
+    return about, Lengths(heads.parameters, heads.size).current(tensors)
 
 
 def _for_unit_range(classifier: Model, vector_P: Tensor) -> Tensor:

@@ -8,10 +8,10 @@ from typing import Any, Final
 
 from p2pgan.errors import CheckpointError
 
-FORMAT: Final = 2
+FORMAT: Final = 3
 """The version of today's saved state, which each object's entry holds as `format`.
 
-Version 1 lacks the second critic of an MD-GAN worker."""
+Up to version 2, a batch that waits for an MD-GAN worker may ask for a second critic."""
 
 _RENAMED: Final = {"liars": "attackers", "telling": "lossy"}
 
@@ -35,14 +35,16 @@ def current(saved: dict[str, Any] | None, owner: Any) -> dict[str, Any]:
         )
     if version == FORMAT:
         return {name: saved[name] for name in owner.STATE}
-    entries = {_name_of(attribute): value for attribute, value in saved.items()}
+    entries = {name_of(attribute): value for attribute, value in saved.items()}
     if "round" in owner.STATE and "tracked" in entries:  # it has moved into an object of its own
         nets = getattr(owner, owner.STATE["round"]).tracked
         entries["round"] = {"tracked": dict(zip(nets, entries["tracked"], strict=True))}
+    if "coordinator" in owner.STATE:  # it makes the waiting batches again
+        entries.pop("batches", None)
     return {name: entries[name] for name in owner.STATE if name in entries}
 
 
-def _name_of(attribute: str) -> str:
+def name_of(attribute: str) -> str:
     """Returns an attribute's name without its leading underscore and the suffix of its shape."""
     name = re.sub(r"^_|_[A-Z0-9]+$", "", attribute)
     return _RENAMED.get(name, name)

@@ -25,6 +25,9 @@ def first_pixels(images):
     return torch.from_numpy(images.reshape(len(images), -1)[:, :DESCRIBED] / 127.5 - 1).float()
 
 
+first_pixels.of_floats = lambda images: images.flatten(1)[:, : DESCRIBED - 1]
+
+
 def coarse_maps(views):
     maps = [functional.avg_pool2d(view, 16) for view in views]
     return [torch.cat([one, one.square()], 1) for one in maps]

@@ -11,7 +11,7 @@ import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.images.joint import descent
 from p2pgan.images.joint.lanes import Gradients
-from p2pgan.images.joint.prior import Regression
+from p2pgan.images.joint.prior.flow import Regression
 from p2pgan.images.joint.step import JointTask, descended
 from p2pgan.record.problems import disagreement_text
 from p2pgan.record.rundir import RunDirectory, skimmed

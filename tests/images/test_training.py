@@ -20,6 +20,7 @@ from p2pgan.images.joint.lanes import Lanes
 from p2pgan.images.joint.momentum import outer_share
 from p2pgan.images.joint.recipe import BASIC, MASKED, recipe_of
 from p2pgan.images.joint.site_table import SiteTable
+from p2pgan.images.joint.step import JointTask
 from p2pgan.mixing.guard import UsualNorms
 from p2pgan.node import vectors
 from p2pgan.results.saved import Run
@@ -307,10 +308,19 @@ def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch)
 
 @pytest.mark.always
 @pytest.mark.usefixtures("unpaired")
-def test_the_step_needs_no_float64(plan):
+def test_the_step_needs_no_float64(plan, monkeypatch):
     cohort = plan.cohort(plan.nodes[:1], threads=1)
     cohort.train(1)  # the whitening is fitted once, on the CPU
-    types = set()
+    types, shared_clusters = set(), JointTask._shared_clusters
+
+    def on_the_cpu(*arguments):
+        """Only the result of sharing a profile goes to the device."""
+        with torch.overrides._pop_mode_temporarily():
+            found = shared_clusters(*arguments)
+        types.update(one.dtype for one in vars(found).values() if torch.is_tensor(one))
+        return found
+
+    monkeypatch.setattr(JointTask, "_shared_clusters", on_the_cpu)
 
     class Noting(TorchFunctionMode):
         def __torch_function__(self, function, _, arguments=(), keywords=None):

@@ -8,7 +8,7 @@ import p2pgan
 from p2pgan.api.resuming import resumed
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.size_table import SIZE_UNIT
-from p2pgan.images.joint import critic, md_gan_step
+from p2pgan.images.joint import md_gan_step
 from p2pgan.images.joint.site_table import SiteTable
 from p2pgan.mixing.coordinator import first_places, moved
 from p2pgan.node.md_gan import Parties
@@ -50,7 +50,6 @@ def sites(tmp_path_factory):
 def short_warm_up(monkeypatch):
     """MD-GAN's first iteration is blank, the second warms up, and later ones have all losses."""
     monkeypatch.setattr(md_gan_step, "WARM_UP", 2)
-    monkeypatch.setattr(md_gan_step, "_VIEWS", md_gan_step._VIEWS[:1])
 
 
 def came(data, peer="x", **fields):
@@ -129,16 +128,11 @@ def test_asynchronous_md_gan_resumes_and_outlives_a_worker(sites, tmp_path):
 
 
 @pytest.mark.usefixtures("short_warm_up")
-def test_md_gan_resumes_exactly_with_the_second_critic(sites, tmp_path, monkeypatch):
+def test_md_gan_resumes_exactly_after_its_warm_up(sites, tmp_path):
     config = defaults_of(
         sites, algorithm="md-gan", **QUICK | {"iterations": 8, "exchange_every": 3}
     )
-    without = in_lockstep(config, tmp_path / "without", COORDINATOR)
-    for name, value in {"START": 6, "_VIEWS": 16, "_RAMP": 1, "_PATIENTS_MIN": 1}.items():
-        monkeypatch.setattr(critic, name, value)
-    monkeypatch.setattr(critic, "_PART", 4)  # it has soon studied its few views
     whole = in_lockstep(config, tmp_path / "whole", COORDINATOR)
-    assert not whole.ema.equal(without.ema)
     assert whole.ema.equal(in_lockstep(config, tmp_path / "two", COORDINATOR, stop=2).ema)
 
 

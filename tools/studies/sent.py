@@ -27,7 +27,7 @@ class Sent(NamedTuple):
     """As they are exchanged: `(N, P)`, or `(N, 3P)` with Adam's moments."""
 
 
-class _Overheard(Lockstep):
+class Overheard(Lockstep):
     """A simulation that keeps a copy of the networks that it exchanged last."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -52,7 +52,7 @@ def unrecorded[S: Simulation](kind: type[S], experiment: LoadedPlan) -> Iterator
 
 def rounds_of(experiment: LoadedPlan) -> Iterator[Sent]:
     """Plays a run and shows what every node sends, the networks at the start first."""
-    with unrecorded(_Overheard, experiment) as run:
+    with unrecorded(Overheard, experiment) as run:
         yield run.sent
         for _ in range(experiment.rounds):
             run._play_round()

@@ -101,7 +101,7 @@ def _sent(config: RunConfig) -> Iterator[str]:
         yield "what your own code shares, which it has learned from this site's images"
     elif algorithm(config.algorithm).is_split:
         moves = ", and the discriminator" if sends_discriminator(config) else ""
-        yield f"feedback on generated images, which shows blends of this site's images{moves}"
+        yield f"feedback on generated images, which shows what this site's images look like{moves}"
     else:
         nets = "generator and discriminator" if sends_discriminator(config) else "generator"
         yield f"the weights of the {nets}, which show what this site's images look like"

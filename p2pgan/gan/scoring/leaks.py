@@ -143,8 +143,9 @@ CONTROLS_MIN: Final = 20
 
 _Z: Final = 1.96
 FALSE_ALARMS: Final = 0.01
-_AUC_MIN: Final = 0.52
-"""An AUC up to this is no leak, since two sets of real images may differ that much."""
+AUC_MATTERS, HITS_MATTER = 0.7, 0.1
+"""A leak matters from this AUC, or from this share of found images. Any generator that has learned
+something gives a little more than guessing does, and enough patients would prove even that."""
 
 
 class Estimate(NamedTuple):
@@ -177,7 +178,7 @@ class Attack(NamedTuple):
     """The true-positive rate at a false-positive rate of `FALSE_ALARMS`."""
     controls: int
     chance: float = 0.0
-    """The probability that blind guessing does as well by the AUC, or by the hits."""
+    """The probability that blind guessing does as well, by an AUC or hits that matter."""
 
     @classmethod
     def of(cls, members_K: Tensor, controls_M: Tensor, sites: int = 1) -> Attack:
@@ -198,15 +199,17 @@ class Attack(NamedTuple):
         rank = int(FALSE_ALARMS * controls) + 1
         hits = int((members_K > controls_M.sort(descending=True).values[rank - 1]).sum())
         interval = Estimate(auc, max(0, auc - half), min(1, auc + half))
-        chance = float(chance_of(members, rank, controls)[hits])
-        if interval.low > _AUC_MIN:  # by Mann and Whitney's test
+        chance = 1.0
+        if hits >= HITS_MATTER * members:
+            chance = float(chance_of(members, rank, controls)[hits])
+        if auc >= AUC_MATTERS:  # by Mann and Whitney's test
             deviation = auc_deviation(0.5, members, controls)
             chance = min(chance, math.erfc((auc - 0.5) / deviation / math.sqrt(2)) / 2)
         return cls(interval, Estimate.of_share(hits, members), controls, min(1, chance * sites))
 
     @property
     def succeeds(self) -> bool:
-        """Whether the attack identifies training images significantly better than chance."""
+        """Whether the attack has found a leak that matters, and that chance does not explain."""
         return self.chance < FALSE_ALARM
 
     def outcome(self, planted: Attack | None) -> Literal["leak", "no leak found", "inconclusive"]:
@@ -220,6 +223,10 @@ class Attack(NamedTuple):
         if planted is None or not planted.succeeds or self.controls < CONTROLS_MIN:
             return "inconclusive"
         return "no leak found"
+
+
+Attacks = tuple[Attack, Attack]
+"""The result of an attack, and its result with a planted leak."""
 
 
 # --------------------------------------------------------------------------------------------------
@@ -248,6 +255,25 @@ def by_gaussian(real_KF: Tensor, samples_MF: Tensor) -> Tensor:
     return left_out_K / (_leverage(real_KF, samples_MF) + 1e-9)
 
 
+def by_likelihood(
+    real_KF: Tensor, labels_K: Tensor, samples_MF: Tensor, labels_M: Tensor
+) -> Tensor:
+    """Returns how much better each image fits the samples of its class than the other real ones.
+
+    The classes of the real images share one covariance, since each has too few for its own.
+    """
+    offsets_KF, fits_K = torch.zeros_like(real_KF), torch.ones_like(real_KF[:, 0])
+    for label in {*labels_K.tolist()}:
+        is_own_K, own_MF = labels_K == label, samples_MF[labels_M == label]
+        own_KF = real_KF[is_own_K]
+        # This factor leaves each image out of its class's mean.
+        offsets_KF[is_own_K] = (own_KF - own_KF.mean(0)) * len(own_KF) / max(1, len(own_KF) - 1)
+        if len(own_MF):
+            fits_K[is_own_K] = len(own_MF) * _leverage(own_KF, own_MF)
+    leverage_K = _leverage(offsets_KF, offsets_KF)
+    return leverage_K / (1 - leverage_K) / (fits_K + 1e-9)
+
+
 def _leverage(asked_KF: Tensor, fitted_MF: Tensor) -> Tensor:
     """Returns the squared Mahalanobis distances from the Gaussian of `fitted_MF`, divided by M."""
     center_F = fitted_MF.mean(0)
@@ -264,7 +290,7 @@ def _leverage(asked_KF: Tensor, fitted_MF: Tensor) -> Tensor:
 LEAK_MAX: Final = 0.05
 """An audit passes a generator only if it would notice this share of copies, however altered."""
 
-AUC_WANTED: Final = 0.65
+AUC_WANTED: Final = 0.75
 """The AUC for which an audit says how many patients it would take."""
 
 _POWER: Final = 0.8
@@ -286,7 +312,7 @@ def _is_visible(auc: float, members: int, controls: int, alarm: float) -> bool:
         return False
     quantile = NormalDist().inv_cdf
     needed = 0.5 + quantile(1 - alarm) * auc_deviation(0.5, members, controls)
-    return auc - quantile(_POWER) * auc_deviation(auc, members, controls) > needed
+    return auc - quantile(_POWER) * auc_deviation(auc, members, controls) > max(needed, AUC_MATTERS)
 
 
 @dataclass(frozen=True)

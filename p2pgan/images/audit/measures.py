@@ -29,6 +29,7 @@ from p2pgan.gan.scoring.leaks import (
     AUC_WANTED,
     FALSE_ALARM,
     Attack,
+    Attacks,
     CopyPower,
     FoundCopies,
     MembershipPower,
@@ -58,9 +59,6 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.wording import count_text, names_text
 
 Row = dict[str, Any]
-
-Attacks = tuple[Attack, Attack]
-"""The result of an attack, and its result with a planted leak."""
 
 Describe = Callable[[ImagesU8], Tensor]
 """Returns the features `(M, F)` of some images."""

@@ -24,14 +24,9 @@ from p2pgan.files import made_whole, private, write_atomic
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, stretched
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate, FoundCopies
 from p2pgan.gan.scoring.scorer import load_scorer
-from p2pgan.images.audit.audited_sites import (
-    JointAuditor,
-    Subject,
-    audited_sites,
-    critic_features,
-    has_restarted,
-)
+from p2pgan.images.audit.audited_sites import Subject, audited_sites
 from p2pgan.images.audit.copying import is_doubtful
+from p2pgan.images.audit.joint import JointAuditor, critic_features, has_restarted
 from p2pgan.images.audit.measures import (
     Auditor,
     Describe,
@@ -83,7 +78,6 @@ _EXCHANGES: Final = (
 )
 """The kinds of message that carry networks."""
 
-_PRIOR: Final = "the prior's nearest description"
 _DISCRIMINATOR: Final = "the discriminator that has left the machine"
 
 _RECOGNIZED: Final = 6
@@ -305,10 +299,10 @@ def _findings(
 
 
 def _with_statistics(findings: Row, auditor: JointAuditor) -> Row:
-    """Adds the checks of a `joint-` generator's site table and prior to a site's findings."""
-    statistics, attack = auditor.statistics(), _row(_PRIOR, *auditor.attack_on_prior())
-    findings = findings | {"statistics": statistics, "attacks": [*findings["attacks"], attack]}
-    if attack["outcome"] == "leak":
+    """Adds the checks of a `joint-` generator's site table and weights to a site's findings."""
+    statistics, attacks = auditor.statistics(), [_row(*one) for one in auditor.attacks()]
+    findings = findings | {"statistics": statistics, "attacks": [*findings["attacks"], *attacks]}
+    if any(attack["outcome"] == "leak" for attack in attacks):
         findings |= {"outcome": "leak", "reason": None}
     fewest = min((count for count in statistics.values() if count is not None), default=None)
     if fewest is not None and fewest < (usual := SiteConfig().min_patients):
@@ -428,14 +422,14 @@ def _with_site_table(what: str) -> str:
     """Adds what a `joint-` model's generator or feedback carries to a description of a message."""
     if _IN_WORDS["feedback"] in what:
         return (
-            f"{what}, with blends and drawn descriptions of each cluster of images, and the "
+            f"{what}, with descriptions drawn from a noisy model of each class, and the "
             "rounded number of images in each class"
         )
     if _IN_WORDS["G"] not in what:
         return what
     return (
-        f"{what}, with a model of each class's images at each site, their rounded number, and the "
-        "site's iterations"
+        f"{what}, with a noisy model of each class's images at each site, their rounded number, "
+        "and the site's iterations"
     )
 
 

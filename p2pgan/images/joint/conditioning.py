@@ -63,7 +63,9 @@ def standardized(images: Tensor, tone: tuple[Tensor, Tensor] | None = None) -> T
 
 def _tone_of(images: Tensor) -> tuple[Tensor, Tensor]:
     color = images.mean((2, 3), keepdim=True)
-    return color, (images - color).square().mean((1, 2, 3), keepdim=True).sqrt() + _CONTRAST_FLOOR
+    variance = (images - color).square().mean((1, 2, 3), keepdim=True)
+    # The root has no gradient at 0, which is the variance of a blank image.
+    return color, variance.clamp(min=1e-20).sqrt() + _CONTRAST_FLOOR
 
 
 class Describer:
@@ -83,27 +85,32 @@ class Describer:
 
         `kinds` has the mask labels, from 0, for which the decoder should get a layout.
         """
-        generator, images = self._generator, to_device(to_float(pixels), self._device)
+        generator = self._generator
+        pieces = [self.of_floats(to_device(to_float(pixels), self._device))]
+        if generator.mask_labels:
+            masks = np.zeros_like(pixels[:, 0]) if masks is None else masks
+            objects = np.stack([described(generator, mask, kinds) for mask in masks])
+            pieces.append(to_device(objects, self._device))
+        margins = [background_of(one[None], generator.MARGIN_MAX)[1] for one in pixels]
+        pieces.append(to_device(np.array(margins, np.float32), self._device)[:, None] / 2)
+        return torch.cat(pieces, 1)
+
+    def of_floats(self, images: Tensor) -> Tensor:
+        """Returns the parts from `color` to `texture` for images in [-1, 1], with a gradient."""
+        generator = self._generator
         color, contrast = tone = _tone_of(images)
         plain = standardized(images, tone)
         units = generator.constant(generator.COLOR_UNITS[: generator.channels], images)
         channels, rows, columns, gains = generator.basis(images)
         amplitudes = ((opponent(generator, plain) @ columns * rows).sum(2) * channels).sum(1)
-        margins = [background_of(one[None], generator.MARGIN_MAX)[1] for one in pixels]
         pieces = [
             opponent(generator, color).flatten(1) * units,
             2 * (contrast.log().flatten(1) + generator.CONTRAST_SHIFT),
             amplitudes * gains / generator.side**2,
             (self._features(plain) - self._neutral) @ self._projection,
-            to_device(np.array(margins, np.float32), self._device)[:, None] / 2,
         ]
-        if generator.mask_labels:
-            masks = np.zeros_like(pixels[:, 0]) if masks is None else masks
-            objects = np.stack([described(generator, mask, kinds) for mask in masks])
-            pieces.insert(-1, to_device(objects, self._device))
         return torch.cat(pieces, 1)
 
-    @torch.no_grad()
     def _features(self, plain: Tensor) -> Tensor:
         view = functional.interpolate(plain, VIEW, mode="bilinear", antialias=True)
         means = [maps.float().mean((2, 3)) for maps in self._stages([view])]

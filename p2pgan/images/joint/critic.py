@@ -109,14 +109,14 @@ class Critic:
         "transports": "_transports",
     }
 
-    def __init__(self, *, is_trial: bool = False, has_covariance: bool = True) -> None:
+    def __init__(self, *, is_trial: bool = False) -> None:
         self._is_trial = is_trial
         """Whether it studies as few images as it may, and pulls from the first iteration."""
         self._labels: list[int] = []
         """The classes that have a mean."""
         self._studied = self._seen = 0
         """How many views of real images there has been time for, and of generated ones."""
-        self._transports = [Transport(has_covariance=has_covariance) for _ in (*TAPS, *TAPS[-2:])]
+        self._transports = [Transport() for _ in (*TAPS, *TAPS[-2:])]
         self._examples: Examples | None = None
         self._pieces: list[tuple[int, np.ndarray]] = []
         """The real images that are not yet described, each piece with its first view's number."""

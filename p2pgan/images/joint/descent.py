@@ -14,7 +14,7 @@ from torch.nn import functional
 from p2pgan.gan.modules.state import Entry
 from p2pgan.images.joint.lanes import Lanes
 from p2pgan.images.joint.networks import JointGenerator, Weights
-from p2pgan.images.joint.prior import Regression
+from p2pgan.images.joint.prior.flow import Regression
 from p2pgan.images.joint.shampoo import RmsProp, Shampoo, step_all
 
 _PRIOR_HASTE, _HASTY_STEPS = 4.0, 128

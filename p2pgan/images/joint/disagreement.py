@@ -20,7 +20,8 @@ from torch import Tensor
 
 from p2pgan.gan.family import Finding
 from p2pgan.images.joint.networks import JointGenerator, Weights
-from p2pgan.images.joint.prior import are_sound, normal
+from p2pgan.images.joint.prior.flow import are_sound, normal
+from p2pgan.images.joint.prior.profiles import mean_error
 
 ITERATIONS_MIN: Final = 128
 """The iterations of a site after which the prior knows its classes well enough."""
@@ -66,7 +67,8 @@ def taught_classes(
 ) -> Classes:
     """Summarizes what the prior has learned of a site, whose classes have these sizes.
 
-    Pooled classes are left out, since the prior does not know them by their site.
+    Pooled classes are left out, since the prior does not know them by their site. The noise in a
+    profile makes each mean as uncertain as that of fewer images.
     """
     labels = (sizes_K > 0).nonzero().flatten()
     noise_MD = normal(np.random.default_rng(0), _DRAWS // 2, generator.described, like=sizes_K)
@@ -75,7 +77,7 @@ def taught_classes(
     drawn = generator.draw(weights, noise_MD, asked, torch.full_like(asked, slot))
     sound = [one[are_sound(one)] for one in torch.split(drawn, _DRAWS)]
     return {
-        label: Summary.of(one, float(sizes_K[label]))
+        label: Summary.of(one, 1 / mean_error(generator.described, float(sizes_K[label])))
         for label, one in zip(labels.tolist(), sound, strict=False)
         if len(one) > _DRAWS // 2
     }

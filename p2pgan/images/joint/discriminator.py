@@ -9,7 +9,10 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.images.joint.features import VIEW
+from p2pgan.images.joint.features import VIEW, views_of
+from p2pgan.images.joint.networks import JointGenerator
+from p2pgan.images.joint.prior.frames import Frames
+from p2pgan.images.joint.prior.sharing import shared_size
 
 _NARROW_HEADS: Final = {64: (32, 32, 32), 128: (64, 64), 256: (256,)}
 """The widths of the head on each stage of the frozen network, by that stage's width."""
@@ -21,17 +24,21 @@ _CODE_GAIN: Final = 4.0
 class JointDiscriminator(nn.Module):
     """The discriminator of the `joint-` models: narrow heads, which are cheap to send.
 
-    Its heads are conditioned on `code` values: an image's description and its class. For a
-    model with masks, a segmenter for each view tells which mask fits an image.
+    Its heads are conditioned on an image's description and its class. For a model with masks, a
+    segmenter for each view tells which mask fits an image.
     """
 
-    def __init__(self, views: int, code: int, channels: int = 0, mask_labels: int = 0) -> None:
+    def __init__(self, generator: JointGenerator) -> None:
         super().__init__()
+        channels, mask_labels = generator.channels, generator.mask_labels
+        views, code = views_of(generator.side), generator.described + generator.CODE
         of_view = [*_NARROW_HEADS.items()]
         self.heads = nn.ModuleList(Head(widths, code, inputs) for inputs, widths in of_view * views)
         if mask_labels:
             segmenters = (Segmenter(channels, [*_NARROW_HEADS], mask_labels) for _ in range(views))
             self.segmenters = nn.ModuleList(segmenters)
+        self.profile = nn.Buffer(torch.zeros(shared_size(Frames(generator))))
+        """The sites' shared profile, which travels with the heads but does not enter them."""
 
     def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
         """Returns the logits `(B, patches)` of each head."""

@@ -14,14 +14,18 @@ import torch
 from torch import Tensor
 
 from p2pgan.devices import to_device
-from p2pgan.images.joint.conditioning import Describer, Stages, standardized
+from p2pgan.images.joint.conditioning import Describer, Stages, mask_columns, standardized
 from p2pgan.images.joint.disagreement import Classes, Summary
 from p2pgan.images.joint.discriminator import pointwise
 from p2pgan.images.joint.features import augmented, fitted_whitening, views_of
 from p2pgan.images.joint.layouts import Kind, kind_of, matching
 from p2pgan.images.joint.losses import Look
 from p2pgan.images.joint.networks import JointGenerator
-from p2pgan.images.joint.prior import Clusters
+from p2pgan.images.joint.prior.clusters import Clusters
+from p2pgan.images.joint.prior.dividing import RareLabels, divided, image_shares
+from p2pgan.images.joint.prior.frames import Frames
+from p2pgan.images.joint.prior.noise import secret_of
+from p2pgan.images.joint.prior.profiles import Cluster, Profile, profile_of
 from p2pgan.images.joint.rates import looseness_of, softness_of
 from p2pgan.images.joint.recipe import BASIC, Recipe
 from p2pgan.images.joint.site_table import ClassMeans, class_means_of
@@ -193,16 +197,49 @@ class Examples:
         return indices
 
     @cached_property
+    def _values_MD(self) -> Tensor:
+        """The descriptions of the images that are clustered, class by class."""
+        indices = self.shard[np.concatenate(self._clustered)]
+        return torch.stack([self._descriptions[index] for index in indices.tolist()])
+
+    @cached_property
+    def _divided(self) -> tuple[list[Cluster], np.ndarray]:
+        """The images of each cluster, and how often training draws it."""
+        places, values_MD = np.concatenate(self._clustered), self._values_MD.cpu()
+        indices, patients = self.shard[places], self.patients[places]
+        rare = RareLabels(values_MD, mask_columns(self.generator), patients, self.least)
+        secrets = np.array([secret_of(self.images[index]) for index in indices])
+        labels, clusters, chances = self.labels[indices], [], []
+        for label, chance in zip(np.unique(labels).tolist(), self._classes[1], strict=True):
+            of_class = np.flatnonzero(labels == label)
+            for rows in divided(values_MD, of_class, patients, self.least, rare):
+                clusters.append(Cluster(label, rare.hidden(rows), patients[rows], secrets[rows]))
+                chances.append(chance * len(rows) / len(of_class))
+        return clusters, np.array(chances)
+
+    @cached_property
+    def frames(self) -> Frames:
+        return Frames(self.generator)
+
+    @cached_property
+    def profile(self) -> Profile:
+        return profile_of(self._divided[0], self.frames)
+
+    def clusters_of(self, profile: Profile) -> Clusters:
+        """Returns the Gaussians of the site's own profile, or of one that sharing has improved."""
+        return Clusters.of(profile, self.frames, self._divided[1], self._values_MD)
+
+    @cached_property
     def clusters(self) -> Clusters:
-        places, counts = np.concatenate(self._clustered), [*map(len, self._clustered)]
-        indices, chances = self.shard[places], np.repeat(self._classes[1] / counts, counts)
-        values = torch.stack([self._descriptions[index] for index in indices.tolist()])
-        labels, patients = self.labels[indices], self.patients[places]
-        return Clusters.of(values, labels, patients, chances, self.least, self.generator)
+        """The Gaussians of the site's own profile."""
+        return self.clusters_of(self.profile)
 
     @cached_property
     def class_means(self) -> ClassMeans:
-        return class_means_of(self.clusters)
+        """The means without noise, which must not leave the site."""
+        clusters, chances_G = self._divided
+        means = [image_shares(one.patients) @ one.values_MD for one in clusters]
+        return class_means_of(torch.stack(means), [one.label for one in clusters], chances_G)
 
     @property
     def summaries(self) -> Classes:
@@ -217,10 +254,9 @@ class Examples:
     @cached_property
     def softness(self) -> float:
         """How much the shapes of the site's images vary within their clusters, from 0 to 1."""
-        clusters = self.clusters
-        variances_GD = (clusters.axes_GDD.square() @ clusters.variances_GD[..., None])[..., 0]
-        chances_G = variances_GD.new_tensor(clusters.chances_G)
-        softness = softness_of(self.generator, chances_G @ variances_GD)
+        clusters, chances_G = self._divided
+        variances_GD = torch.stack([one.values_MD.var(0, correction=0) for one in clusters])
+        softness = softness_of(self.generator, variances_GD.new_tensor(chances_G) @ variances_GD)
         if not softness:
             return softness
         count = min(_COMPARED_MAX, len(np.unique(self.patients)))
@@ -264,27 +300,6 @@ class Examples:
         """Returns some images, and their masks if they have any."""
         masks = None if self.masks is None else to_device(self.masks[indices], self.device).long()
         return self._described(indices), masks
-
-    def varied(
-        self, rng: np.random.Generator, real: Described, paired: int
-    ) -> tuple[Tensor, Tensor]:
-        """Returns the descriptions of a batch for the decoder, and those for the discriminator.
-
-        The first `paired` images keep their own. For the others, the decoder gets a new shape and
-        texture from the image's cluster, and the discriminator gets that cluster's mean.
-        """
-        asked_BD, shown_BD = real.descriptions_BD.clone(), real.descriptions_BD.clone()
-        if paired < len(real.images):
-            means, draws = self.clusters.nearby(rng, asked_BD[paired:], real.labels_B[paired:])
-            columns = self.generator.columns
-            pattern = slice(columns["shape"].start, columns["objects"].stop)
-            asked_BD[paired:, pattern], shown_BD[paired:] = draws[:, pattern], means
-        return asked_BD, shown_BD
-
-    def members(self, cluster: int) -> tuple[Described, np.ndarray]:
-        """Returns the images of one of the `clusters`, and their patients."""
-        places = np.concatenate(self._clustered)[self.clusters.members[cluster]]
-        return self._described(self.shard[places]), self.patients[places]
 
     def _described(self, indices: np.ndarray) -> Described:
         known = self._descriptions

@@ -30,7 +30,7 @@ from p2pgan.images.joint.conditioning import Describer, Stages
 from p2pgan.images.joint.disagreement import ITERATIONS_MIN, findings, taught_classes
 from p2pgan.images.joint.discriminator import JointDiscriminator
 from p2pgan.images.joint.examples import Examples
-from p2pgan.images.joint.features import Features, frozen_network, views_of
+from p2pgan.images.joint.features import Features, frozen_network
 from p2pgan.images.joint.networks import JointGenerator, new_joint
 from p2pgan.images.joint.recipe import recipe_of
 from p2pgan.images.joint.site_table import (
@@ -51,7 +51,7 @@ _PROBED: Final = 16
 
 def has_critic(config: RunConfig) -> bool:
     """Returns whether a run of a `joint-` model trains with the second critic."""
-    return not model_kind(config.model).mask_labels
+    return not model_kind(config.model).mask_labels and config.algorithm != "md-gan"
 
 
 class JointFamily(Family):
@@ -62,10 +62,9 @@ class JointFamily(Family):
 
     @staticmethod
     def build(kind: ModelKind, classes: int) -> Model:
-        described = JointGenerator(kind.channels, kind.side, classes, kind.mask_labels).described
-        views, code = views_of(kind.side), described + JointGenerator.CODE
-        heads = partial(JointDiscriminator, views, code, kind.channels, kind.mask_labels)
-        latent = JointGenerator.CHOOSERS + JointGenerator.NOISE + described + classes
+        layout = JointGenerator(kind.channels, kind.side, classes, kind.mask_labels)
+        heads = partial(JointDiscriminator, layout)
+        latent = JointGenerator.CHOOSERS + JointGenerator.NOISE + layout.described + classes
         generator = partial(new_joint, mask_labels=kind.mask_labels)
         return model_from(
             kind, classes, generator, heads, latent=latent, batch_size=6, learning_rate=2e-3

@@ -29,6 +29,7 @@ WEIGHTS: Final = {
     "spread": 10.0,  # each feature varies as much over the image
     "roughness": 5.0,  # neighboring pixels differ as much
     "spectrum": 5.0,  # and each band of frequencies is as strong
+    "description": 20.0,  # in MD-GAN, it has the requested description in place of all these
     "masks": 10.0,  # its mask is the one that the discriminator finds in it
     "mirroring": 2000.0,  # its warp stays within the image
     "replay": 20.0,  # other sites' images stay as they are
@@ -111,8 +112,7 @@ def feature_distances(
     """Returns the losses that compare whole feature maps, by their names in `WEIGHTS`.
 
     Only the first `paired` images are reconstructions. The losses compare directions, because a
-    distance would be smallest for faint features. Their gradients reveal single images, so MD-GAN,
-    whose workers send gradients, goes without them.
+    distance would be smallest for faint features.
     """
     count, stages = len(real[0]), []
     for wanted, made in zip(map(_centered, real), map(_centered, fake), strict=True):

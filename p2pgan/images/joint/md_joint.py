@@ -271,7 +271,6 @@ def joint_workers(parties: Parties, nodes: Sequence[str]) -> dict[str, JointWork
         JointCritic,
         loss=loss(config.train.loss),
         precision=config.train.precision,
-        dino=family.dino(config, plan.device),
     )
     return {
         node: JointWorker(parties, critic(examples=one, rng=stream(config.seed, node, "batches")))

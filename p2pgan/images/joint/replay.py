@@ -17,7 +17,8 @@ from torch import Tensor
 
 from p2pgan.devices import to_device
 from p2pgan.images.joint.networks import JointGenerator, Weights
-from p2pgan.images.joint.prior import Clusters, Flow, are_sound, normal, times_of
+from p2pgan.images.joint.prior.clusters import Clusters
+from p2pgan.images.joint.prior.flow import Flow, are_sound, normal, times_of
 from p2pgan.images.joint.site_table import FORMER_CLOCK
 
 PLANNED: Final = 8

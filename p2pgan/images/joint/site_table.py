@@ -16,7 +16,7 @@ calls up its images. That is exact for up to 15 sites; beyond, it is the best li
 training does the rest.
 
 Shape letters: V values of the generator, K classes, S slots, D description, L mask labels,
-N slots in use, C values of a code, O outputs.
+G clusters, N slots in use, C values of a code, O outputs.
 """
 
 import math
@@ -24,6 +24,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import ClassVar, Final, NamedTuple, cast
 
+import numpy as np
 import torch
 from torch import Tensor
 
@@ -32,7 +33,6 @@ from p2pgan.gan.model import Model
 from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.size_table import AGE_UNIT, SIZE_UNIT, copy_slots, iterations_of, newer
 from p2pgan.images.joint.networks import JointGenerator
-from p2pgan.images.joint.prior import Clusters
 
 _PRESENCE_MIN: Final = 1e-6
 
@@ -280,12 +280,12 @@ def are_alike(one: ClassMeans, other: ClassMeans) -> bool:
     )
 
 
-def class_means_of(clusters: Clusters) -> ClassMeans:
-    labels_G, means_GD = clusters.labels_G.cpu(), clusters.means_GD.cpu()
-    chances_G, class_means = torch.from_numpy(clusters.chances_G).float(), {}
-    for label in sorted({*labels_G.tolist()}):
-        shares_G = chances_G * (labels_G == label)
-        mean_D = shares_G @ means_GD / shares_G.sum()
+def class_means_of(means_GD: Tensor, labels: Sequence[int], chances_G: np.ndarray) -> ClassMeans:
+    """Takes the mean, the label and the chance of each cluster."""
+    class_means = {}
+    for label in sorted({*labels}):
+        shares_G = torch.from_numpy(chances_G * np.equal(labels, label)).float()
+        mean_D = shares_G @ means_GD.cpu() / shares_G.sum()
         class_means[label] = ((mean_D / _MEAN_STEP).round() * _MEAN_STEP).tolist()
     return class_means
 

@@ -8,19 +8,18 @@ For such a group, a site's row holds its *share*: its patients as a fraction of 
 | less, but a site with enough patients | the decoder and the discriminator |
 | neither | nothing |
 
-The prior never learns a Gaussian of the group alone. It learns its own present distribution, moved
-toward the group by a part of the share, and so comes to rest at the mean and the variances of all
-pooled patients together.
+The groups' profiles are shared like any others (`prior/sharing.py`). Each has the noise that its
+own few patients need, so the prior knows a pooled class only roughly.
 
 Every site also tells its share of each mask label, which is 1 if it has enough. A site that pools
 leaves out the images that show a label until the shares of that label sum to 1.
 
-Shape letters: K classes, S slots, L mask labels, D description, G clusters, M images, B draws.
+Shape letters: K classes, S slots, L mask labels, M images.
 """
 
 from dataclasses import replace
 from functools import cached_property
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 import torch
@@ -28,16 +27,7 @@ from torch import Tensor
 
 from p2pgan.devices import to_device
 from p2pgan.images.joint.examples import Examples
-from p2pgan.images.joint.networks import JointGenerator, Weights
-from p2pgan.images.joint.prior import Clusters, are_sound, normal
-
-_DRAWS: Final = 64
-
-_PULL: Final = 0.75
-"""The weight of a group that is just below the limit, against the prior's own draws."""
-
-_VARIANCE_MAX: Final = 4.0
-"""A bound on the variances of those draws, which feed back into the prior."""
+from p2pgan.images.joint.networks import JointGenerator
 
 
 class _Waiting(NamedTuple):
@@ -119,36 +109,6 @@ class SmallGroups:
         pooled = to_device(np.array([*self.whole.shares], np.int64), labels.device)
         is_pooled = torch.isin(labels, pooled)
         return torch.full_like(labels, self._slot).masked_fill(is_pooled, JointGenerator.SLOTS)
-
-
-@torch.no_grad()
-def taught_clusters(
-    examples: Examples, weights: Weights, sizes_KS: Tensor, rng: np.random.Generator
-) -> Clusters:
-    """Returns the Gaussians that a site teaches the prior with these `weights` next."""
-    own, generator = examples.clusters, examples.generator
-    if not examples.shares:
-        return own
-    means_GD, variances_GD = own.means_GD.clone(), own.variances_GD.clone()
-    axes_GDD, is_full_K = own.axes_GDD.clone(), generator.offered(sizes_KS)[:, -1] > 0
-    of_clusters = own.labels_G.tolist()
-    for label, share in examples.shares.items():
-        cluster = of_clusters.index(label)  # it is too small to have been divided
-        slot = generator.SLOTS if is_full_K[label] else int(sizes_KS[label].argmax())
-        noise_BD = normal(rng, _DRAWS // 2, generator.described, like=means_GD)
-        noise_BD = torch.cat([noise_BD, -noise_BD]) / generator.TEMPERATURE
-        labels, slots = (own.labels_G.new_full((_DRAWS,), one) for one in (label, slot))
-        drawn_BD = generator.draw(weights, noise_BD, labels, slots)
-        drawn_BD = drawn_BD.masked_fill(~are_sound(drawn_BD)[:, None], 0)
-        mean_D, variance_D = drawn_BD.mean(0), drawn_BD.var(0, correction=0)
-        offset_D = own.means_GD[cluster] - mean_D
-        pull = _PULL * share * bool(is_full_K[label])
-        spread_D = own.axes_GDD[cluster].square() @ own.variances_GD[cluster]
-        spread_D += (1 - pull) * offset_D.square()
-        means_GD[cluster] = mean_D + pull * offset_D
-        variances_GD[cluster] = variance_D.clamp(max=_VARIANCE_MAX).lerp(spread_D, pull)
-        axes_GDD[cluster] = torch.eye(generator.described, device=axes_GDD.device)
-    return replace(own, means_GD=means_GD, variances_GD=variances_GD, axes_GDD=axes_GDD)
 
 
 def merge_shares(sizes_KS: Tensor) -> None:

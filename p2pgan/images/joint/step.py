@@ -8,7 +8,8 @@ A decoder that only ever reconstructs a few hundred images turns the new descrip
 into blends of them. As a site trains on, more of its batch is therefore unpaired: such an image is
 made from a drawn description, and need not have the layout of any real one.
 
-Shape letters: B batch, H W image, P trained values of the generator, Z noise.
+Shape letters: B batch, H W image, P trained values of the generator, Z noise,
+V values of the shared profile.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -45,10 +46,13 @@ from p2pgan.images.joint.losses import (
 )
 from p2pgan.images.joint.momentum import SHARE_MAX, OuterMomentum, paired_share_max
 from p2pgan.images.joint.networks import JointGenerator, Weights
-from p2pgan.images.joint.prior import Clusters, Flow, normal, prior_loss
+from p2pgan.images.joint.prior.clusters import Clusters
+from p2pgan.images.joint.prior.flow import Flow, normal, prior_loss
+from p2pgan.images.joint.prior.sharing import Sharing
+from p2pgan.images.joint.recipe import Recipe
 from p2pgan.images.joint.replay import Attendance, ReplayBatch, Teacher
 from p2pgan.images.joint.site_table import SiteTable, Tenure
-from p2pgan.images.joint.small_groups import SmallGroups, taught_clusters
+from p2pgan.images.joint.small_groups import SmallGroups
 
 _PATIENCE_MIN, _PATIENCE_ROUNDS = 64, 8
 """The iterations, and the rounds, without news after which another site counts as silent."""
@@ -90,6 +94,26 @@ def _paired(examples: Examples, batch: int, steps: int) -> int:
     return max(1, batch - round(batch * recipe.unpaired_max * min(1, max(0, progress))))
 
 
+def _varied(
+    generator: JointGenerator,
+    clusters: Clusters,
+    rng: np.random.Generator,
+    real: Described,
+    paired: int,
+) -> tuple[Tensor, Tensor]:
+    """Returns the descriptions of a batch for the decoder, and those for the discriminator.
+
+    The first `paired` images keep their own. For the others, the decoder gets a new shape and
+    texture from the image's cluster, and the discriminator gets that cluster's mean.
+    """
+    asked_BD, shown_BD = real.descriptions_BD.clone(), real.descriptions_BD.clone()
+    if paired < len(real.images):
+        means, draws = clusters.nearby(rng, asked_BD[paired:], real.labels_B[paired:])
+        pattern = slice(generator.columns["shape"].start, generator.columns["objects"].stop)
+        asked_BD[paired:, pattern], shown_BD[paired:] = draws[:, pattern], means
+    return asked_BD, shown_BD
+
+
 class _Learner:
     """What one site keeps between the iterations, apart from the networks."""
 
@@ -108,6 +132,7 @@ class _Learner:
         self.period = period
         """The length of the site's current round."""
         self.small = SmallGroups(examples, slot)
+        self.sharing: Sharing | None = None
         self.taught: Clusters | None = None
         """The Gaussians that the prior learns in the next iterations."""
         self.tenure = Tenure()
@@ -281,8 +306,7 @@ class JointTask:
             learner.replays = self._replays(learner, tensors, table, rngs[0])
             learner.taught = None
         if learner.taught is None:
-            weights, sizes_KS = descent.named(tensors), recordable(table.sizes_KS1)[..., 0]
-            learner.taught = taught_clusters(learner.examples, weights, sizes_KS, rngs[0])
+            learner.taught = self._shared_clusters(learner, judge.module.get_buffer("profile"))
         is_ripe = not is_warming_up and critic.is_ripe(table.iterations(), self.batch)
         # A mean with a younger generator lowers the iterations again.
         if self.dino and (is_ripe or learner.critic.has_begun):
@@ -305,6 +329,15 @@ class JointTask:
                 player.correct()
                 player.follow()
         return [(gradients.loss_d, gradients.loss_g) for gradients in found]
+
+    def _shared_clusters(self, learner: _Learner, shared_V: Tensor) -> Clusters:
+        """Returns the Gaussians to teach next. A round begins with the site's contribution."""
+        examples = learner.examples
+        if learner.sharing is None or learner.sharing.own is not examples.profile:
+            learner.sharing = Sharing(examples.profile, learner.slot, examples.frames)
+        if not self._played(learner):
+            learner.sharing.contribute(shared_V)
+        return examples.clusters_of(learner.sharing.combined(shared_V))
 
     def _factor(self, learner: _Learner) -> Callable[[str], float]:
         stands_for = rates.shortfall(learner.period, self.period)
@@ -364,8 +397,6 @@ class JointTask:
         indices = examples.drawn(rng, self.batch)
         real, masks_BHW = examples.batch(indices)
         noise_BZ = normal(rng, self.batch, self.generator.NOISE, like=real.images)
-        uniforms = torch.from_numpy(rng.random((6, 1, 1), np.float32))
-        uniforms[0] = (2 * uniforms[0] - 1).clamp(min=0)  # zooming blurs, so half go without
         assert learner.taught is not None
         labels, points, times, velocities = learner.taught.flow(rng, _FLOW_POINTS)
         codes = self.generator.codes(labels, learner.small.slots(labels))
@@ -374,8 +405,8 @@ class JointTask:
             _ = examples.scales, examples.softness  # computed here, before the lanes need them
         flow = Flow(points, times, codes, velocities)
         paired = _paired(examples, self.batch, self._earlier_steps + learner.descent.steps)
-        asked_BD, shown_BD = examples.varied(rng, real, paired)
-        view = uniforms, int(rng.choice(examples.recipe.orientations))
+        asked_BD, shown_BD = _varied(self.generator, learner.taught, rng, real, paired)
+        view = drawn_view(rng, examples.recipe)
         inputs = paired, asked_BD, shown_BD, noise_BZ
         glance = learner.critic.glance(rng, examples.labels[indices])
         return _Drawn(real, masks_BHW, *inputs, *view, flow, replayed, is_warming_up, glance)
@@ -455,6 +486,13 @@ class JointTask:
         flows = [drawn.flow] if drawn.replayed is None else [drawn.flow, drawn.replayed.flow]
         joined = Flow._make(map(torch.cat, zip(*flows, strict=True)))
         return prior_loss(self.generator, weights, joined)
+
+
+def drawn_view(rng: np.random.Generator, recipe: Recipe) -> tuple[Tensor, int]:
+    """Draws the zoom and the shifts of up to two views of a batch, and their orientation."""
+    uniforms = torch.from_numpy(rng.random((6, 1, 1), np.float32))
+    uniforms[0] = (2 * uniforms[0] - 1).clamp(min=0)  # zooming blurs, so half go without
+    return uniforms, int(rng.choice(recipe.orientations))
 
 
 def judged(

@@ -67,9 +67,7 @@ class Transport:
         "map": "_map_MM",
     }
 
-    def __init__(self, *, has_covariance: bool = True) -> None:
-        self._has_covariance = has_covariance
-        """If not, the gradient depends only on the real means and the tokens' total variance."""
+    def __init__(self) -> None:
         self._counts_2K = torch.empty(0)
         """The images of each class that the gaps and the places' gaps cover."""
         self._gaps_KM = torch.empty(0)
@@ -89,9 +87,6 @@ class Transport:
         total_MM = products_MM - torch.outer(self._center_M, self._center_M)
         within_MM = products_MM - means_KM.T @ (shares_K[:, None] * means_KM)
         identity_MM = torch.eye(len(total_MM), device=total_MM.device)
-        if not self._has_covariance:
-            total_MM = within_MM = _variance(total_MM) * identity_MM
-            self._center_M = means_KM.mean(0)  # the shares would tell each class's exact size
         half_MM = _power(total_MM + _SHRINKAGE * _variance(total_MM) * identity_MM, -0.25)
         self._whitening_MM = half_MM = half_MM / _variance(half_MM @ total_MM @ half_MM).sqrt()
         self._means_KTM = self.whitened(means_KTM)
@@ -130,8 +125,6 @@ class Transport:
         self._gaps_KM += of_gaps_BK.T @ (gaps_BM - self._gaps_KM[classes_B])
         news_BTM = gaps_BTM - gaps_BM[:, None] - self._place_gaps_KTM[classes_B]
         self._place_gaps_KTM += torch.einsum("bk,btm->ktm", of_places_BK, news_BTM)
-        if not self._has_covariance:
-            return
         covariance_MM = _mean_product(self._offsets(tokens_BTM, classes_B))
         self._covariance_MM.lerp_(covariance_MM, count / (count + min(seen, memory)))
         if seen // _REFRESH < (seen + count) // _REFRESH:

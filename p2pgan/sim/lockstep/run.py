@@ -22,6 +22,7 @@ from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE
 from p2pgan.errors import CheckpointError, ConfigError, RankLostError
 from p2pgan.files import is_file, made_whole, remove_parts, with_room, write_atomic
+from p2pgan.gan.serialisation import current_piece
 from p2pgan.mixing.algorithms import SystemName
 from p2pgan.plan import start
 from p2pgan.plan.components import Clock
@@ -127,7 +128,8 @@ def opened(
                     + other_cause(directory)
                 )
                 raise CheckpointError(message=message, at=at, hint=way_out)
-            yield head, (archive.read(f"{rank}/{number}") for number in itertools.count())
+            pieces = (archive.read(f"{rank}/{number}") for number in itertools.count())
+            yield head, (current_piece(piece, plan.model) for piece in pieces)
     except (
         BadZipFile,
         OSError,

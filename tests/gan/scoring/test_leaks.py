@@ -51,11 +51,11 @@ def test_the_interval_of_the_auc_is_that_of_hanley_and_mcneil():
 
 
 @pytest.mark.parametrize("sites", [1, 7])
-def test_a_small_lead_of_all_members_has_the_chance_of_mann_and_whitney_s_test(sites):
-    members, controls = 0.201 + 0.7 * scores(150) + 0.06, scores(90)
+def test_a_lead_of_all_members_has_the_chance_of_mann_and_whitney_s_test(sites):
+    members, controls = 0.461 + 0.5 * scores(30), scores(30)
     test = stats.mannwhitneyu(members, controls, alternative="greater", use_continuity=False)
     found = Attack.of(members, controls, sites)
-    assert (found.hits.value, found.controls) == (0, 90)
+    assert (found.hits.value, found.controls) == (0, 30)
     assert found.chance == pytest.approx(sites * test.pvalue, rel=1e-3)
 
 
@@ -68,10 +68,9 @@ def test_a_few_members_that_stand_out_are_a_leak_although_the_auc_is_that_of_gue
     assert found.outcome(None) == "leak"
 
 
-def test_a_difference_that_two_sets_of_real_images_may_have_is_no_leak_however_certain():
-    found = Attack.of((scores(20_000) + 0.02).clamp(max=0.98), scores(20_000))
-    assert found.auc.low > 0.51
-    assert not found.succeeds
+@pytest.mark.parametrize(("auc", "is_leak"), [(0.6, False), (0.68, False), (0.72, True)])
+def test_a_leak_of_known_size_is_refused_from_the_threshold_however_certain_it_is(auc, is_leak):
+    assert noticed(auc, 5000, 5000, count=5) == is_leak
 
 
 def test_equal_scores_and_missing_images_recognize_nobody():
@@ -93,10 +92,10 @@ def test_a_failed_attack_says_something_only_with_twenty_controls_and_a_found_pl
 # What an audit says that it could have missed is what simulated audits do miss.
 
 
-def noticed(auc, members, controls):
+def noticed(auc, members, controls, count=300):
     """Returns the share of simulated attacks with this true AUC that succeed."""
     rng, lead = np.random.default_rng(0), 2**0.5 * stats.norm.ppf(auc)
-    trials = torch.from_numpy(rng.standard_normal((300, members + controls)))
+    trials = torch.from_numpy(rng.standard_normal((count, members + controls)))
     return np.mean([Attack.of(one[:members] + lead, one[members:]).succeeds for one in trials])
 
 
@@ -109,7 +108,7 @@ def test_the_stated_auc_is_noticed_in_four_of_five_audits(members, controls):
 
 
 def test_many_patients_need_no_more_and_none_see_nothing():
-    assert MembershipPower.of(500, 500, FALSE_ALARM) == MembershipPower(0.57, 0, 0)
+    assert MembershipPower.of(500, 500, FALSE_ALARM) == MembershipPower(0.72, 0, 0)
     assert MembershipPower.of(30, 0, FALSE_ALARM).auc == 1
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from p2pgan.api.simulation import simulated
 from p2pgan.config.run import RunConfig
-from p2pgan.images.audit.audited_sites import critic_features
+from p2pgan.images.audit.joint import critic_features
 from p2pgan.images.audit.report import audit
 from p2pgan.request.planning import Request, plan_run
 from p2pgan.request.sources import Sources
@@ -56,7 +56,10 @@ def test_statistics_of_a_few_patients_are_a_leak_whatever_the_samples_show(repor
 @pytest.mark.slow
 def test_the_attacks_on_an_untrained_prior_and_discriminator_find_only_planted_leaks(report):
     document, _ = report
-    (on_prior,) = [row for row in document["sites"][1]["attacks"] if "prior" in row["attack"]]
+    attacks = document["sites"][1]["attacks"]
+    on_prior, on_samples = [row for row in attacks if "description fits" in row["attack"]]
+    (on_decoder,) = [row for row in attacks if "decoder" in row["attack"]]
+    assert (on_samples["outcome"], on_decoder["outcome"]) == ("no leak found",) * 2
     (on_heads,) = document["discriminator"]
     assert on_prior["outcome"] == on_heads["outcome"] == "no leak found"
     of_critic = [row for row in document["sites"][1]["attacks"] if "critic" in row["attack"]]

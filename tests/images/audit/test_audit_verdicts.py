@@ -115,7 +115,7 @@ def answers(*sites, discriminator=None, **more):
         ({"finds": False}, None, "copies", "for `b`: the search has missed"),
         ({}, None, "power", "altered copies in under 1.2 % of the samples"),
         ({"finds": False}, None, "power", "any number of altered copies"),
-        ({"controls": 10}, None, "power", "`b` needs 1 more training and 91 more held-out"),
+        ({"controls": 10}, None, "power", "`b` needs 10 more held-out"),
         ({}, CLEAR, "membership", "each finds a planted leak"),
         ({"recognizes": "features"}, None, "membership", "recognizes training images of `b`"),
         ({"has_strong_attacks": False}, LEAK, "membership", "Yes, an attack on the discriminator"),

@@ -1,8 +1,9 @@
 """The training of one `joint-` site as a plain loop, which `docs/methods/generator.md` describes.
 
-It shares with the product only pieces that have tests of their own: the networks, the clusters, the
-frozen features, the distances, the losses on masks and Shampoo. Every constant is written out again
-on purpose. Random numbers are drawn in the product's order, so that both make the same batches.
+It shares with the product only pieces that have tests of their own: the networks, the profile and
+its sharing, the frozen features, the distances, the losses on masks and Shampoo. Every constant is
+written out again on purpose. Random numbers are drawn in the product's order, so that both make the
+same batches.
 """
 
 import itertools
@@ -23,6 +24,7 @@ from p2pgan.images.joint.losses import (
     relative_errors,
 )
 from p2pgan.images.joint.masks import fitting_masks, misfit, segmenting_loss
+from p2pgan.images.joint.prior.sharing import Sharing
 from p2pgan.images.joint.shampoo import Shampoo, step_all
 
 RATE = 0.002
@@ -59,6 +61,7 @@ class Site:
         self.squares, self.drift = deepcopy(self.change), deepcopy(self.change)
         self.steps, self.age, self.table = 0, 0, {}
         self.heard, self.silent, self.training, self.kept = {}, [], [], None
+        self.sharing = Sharing(examples.profile, slot, examples.frames)
         self.last_round, self.has_masks = None, examples.masks is not None
 
     def round(self, length):
@@ -72,6 +75,8 @@ class Site:
                 self.attend()
                 if played == 0:
                     self.outer_step(length)
+                    self.sharing.contribute(self.heads.profile)
+                self.clusters = self.examples.clusters_of(self.sharing.combined(self.heads.profile))
                 replays = self.replays(rngs[0], min(length, 8))
             found = [self.gradients(rng, replays.pop() if replays else None) for rng in rngs]
             for loss_d, of_heads, loss_g, of_generator in found:
@@ -156,11 +161,9 @@ class Site:
         net, weights, examples = self.generator, self.weights, self.examples
         batch, losses = self.config.batch_size, {}
         (real, masks), noise = examples.batch(examples.drawn(rng, batch)), normal(rng, batch, 64)
-        view = torch.tensor(rng.random((6, 1, 1), "f"))
-        view[0] = relu(2 * view[0] - 1)  # half of the batches are not zoomed
 
         # The prior learns the flow to the site's Gaussians, and keeps that of the other sites.
-        labels, points, times, wanted = examples.clusters.flow(rng, 64)
+        labels, points, times, wanted = self.clusters.flow(rng, 64)
         flow = points, times, net.codes(labels, torch.full_like(labels, self.slot)), wanted
         if replay:
             flow = [torch.cat(pair) for pair in zip(flow, replay[0], strict=True)]
@@ -177,13 +180,15 @@ class Site:
         paired = max(1, batch - round(batch * rise * (0.4 if self.has_masks else 2 / 3)))
         asked, shown = real.descriptions_BD.clone(), real.descriptions_BD.clone()
         if paired < batch:
-            means, draws = examples.clusters.nearby(rng, asked[paired:], real.labels_B[paired:])
+            means, draws = self.clusters.nearby(rng, asked[paired:], real.labels_B[paired:])
             shown[paired:] = means
             asked[paired:, net.channels + 1 : -1] = draws[:, net.channels + 1 : -1]
         known = None if masks is None else masks[:paired]
         painted, mirrored, stages = net.painted(weights, noise, asked, real.labels_B, known)
         losses["mirroring"] = mirrored.mean()
         fake, logits = real._replace(images=painted[:, :1]), painted[:, 1:]
+        view = torch.tensor(rng.random((6, 1, 1), "f"))
+        view[0] = relu(2 * view[0] - 1)  # half of the batches are not zoomed
         orientation = rng.choice([0, 0, *range(4 if self.has_masks else 8)])
 
         if replay and replay[2] is not None:

@@ -101,6 +101,7 @@ def test_a_bright_site_is_no_negative_of_a_dark_one():
 def test_the_prior_is_asked_only_for_the_classes_that_it_knows_by_their_site():
     generator = blank_generator()
     classes = taught_classes(generator, dict(generator.weights), torch.tensor([30, 0, -9, 50.0]), 7)
-    assert {label: one.size for label, one in classes.items()} == {0: 30, 3: 50}
+    sizes = {label: 1 / (63 / 0.22 / n**2 + 1 / n) for label, n in {0: 30, 3: 50}.items()}
+    assert {label: one.size for label, one in classes.items()} == pytest.approx(sizes)
     assert classes[0].mean_D.abs().max() < 1e-6  # this prior leaves the noise as it is
     assert float(classes[0].covariance_DD.diagonal().mean()) == pytest.approx(1, abs=0.1)

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 import torch
 
+from p2pgan.images.joint import step
 from p2pgan.images.joint.examples import oriented
 from p2pgan.pixels import to_float
 from tests.images.stand_ins import DESCRIBED, examples_of, first_pixels
@@ -48,22 +49,26 @@ def test_a_batch_has_the_sites_own_images_with_their_descriptions_and_labels():
 
 def test_a_large_site_clusters_an_image_of_every_patient_before_a_second_one():
     examples = examples_of([2030], [0] * 2000 + [*range(1, 31)], least=31)
-    members, patients = examples.members(0)
-    assert len(members.images) == 1024
-    assert {*patients} == {*range(31)}
+    (cluster,), _ = examples._divided
+    assert len(cluster.values_MD) == 1024
+    assert {*cluster.patients} == {*range(31)}
 
 
 def test_clusters_are_divided_only_while_each_keeps_the_sites_least_patients():
-    assert len(examples_of([40], least=20).clusters.members) == 2
-    assert len(examples_of([40], least=21).clusters.members) == 1
-    assert len(examples_of([40], np.arange(40) % 19, least=20).clusters.members) == 1
+    def clusters(patients, least):
+        site = examples_of([40], patients, least)
+        site.images //= 8
+        site.images[3::2] += 200  # a second kind
+        return len(site.clusters.labels_G)
+
+    assert [clusters(None, 20), clusters(None, 21), clusters(np.arange(40) % 19, 20)] == [2, 1, 1]
 
 
 def test_an_unpaired_image_keeps_only_its_tone_and_margin_and_is_shown_as_its_cluster():
     examples, rng = examples_of([6, 6]), np.random.default_rng(0)
     real = examples.batch(examples.drawn(rng, 5))[0]
     own = real.descriptions_BD.clone()
-    asked, shown = examples.varied(rng, real, 2)
+    asked, shown = step._varied(examples.generator, examples.clusters, rng, real, 2)
     is_drawn = torch.zeros(5, DESCRIBED, dtype=torch.bool)
     is_drawn[2:, 2:-1] = True
     assert (asked != own).equal(is_drawn)
@@ -77,12 +82,12 @@ def test_softness_is_the_spread_of_shapes_within_the_clusters_as_often_as_they_a
     examples.images[28:] //= 2
     of_shape = first_pixels(examples.images)[:, 2:30].double()
     first, second = (one.var(0, correction=0).mean() for one in (of_shape[3:28], of_shape[28:]))
-    spread = float(5 / 8 * first + 3 / 8 * second + 0.003) ** 0.5
+    spread = float(5 / 8 * first + 3 / 8 * second) ** 0.5
     assert 0 < examples.softness < 1
     assert examples.softness == pytest.approx((spread - 0.17) / 0.18, abs=1e-3)
 
 
-def test_class_means_are_rounded_so_that_they_identify_no_image():
+def test_the_class_means_that_a_site_keeps_to_itself_are_rounded_but_have_no_noise():
     examples = examples_of([40, 0, 6])
     values = first_pixels(examples.images).double()
     assert examples.class_means == {

@@ -12,18 +12,15 @@ from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.size_table import AGE_UNIT, WARM_UP, SizeTable
-from p2pgan.images.joint import critic as second
 from p2pgan.images.joint.descent import Descent
 from p2pgan.images.joint.examples import Described
 from p2pgan.images.joint.md_gan_step import Answer, JointCritic, JointSource, Stage
-from tests.images.stand_ins import DESCRIBED, examples_of, patches
+from tests.images.stand_ins import DESCRIBED, examples_of
 
 
-def worker_of(examples, dino=None):
+def worker_of(examples):
     rng = np.random.default_rng(0)
-    return JointCritic(
-        examples=examples, loss=loss("hinge"), precision="float32", rng=rng, dino=dino
-    )
+    return JointCritic(examples=examples, loss=loss("hinge"), precision="float32", rng=rng)
 
 
 def judge_of(steps):
@@ -37,55 +34,50 @@ def judge_of(steps):
 def test_a_worker_answers_each_stage_and_trains_its_heads_only_after_the_warm_up(stage):
     examples, steps = examples_of([6, 0, 6]), []
     fake, _ = examples.batch(examples.drawn(np.random.default_rng(0), 2))
+    fake.images.mul_(0.5)
     answer, loss_d, loss_g = worker_of(examples).answer(judge_of(steps), stage, fake)
     assert answer.gradient.any() == bool(loss_g) == (stage is not Stage.BLANK)
     assert len(steps) == bool(loss_d) == (stage >= Stage.FULL)
     assert answer.sizes_K1.equal(examples.sizes_K1)
-    assert answer.class_means_KD[2].tolist() == examples.class_means[2]
+    told = examples.clusters.means_GD[1]
+    torch.testing.assert_close(answer.class_means_KD[2], told, atol=0.125, rtol=0)
+    assert answer.class_means_KD[2].tolist() != examples.class_means[2]
     assert not answer.class_means_KD[1::2].any()
 
 
-def test_the_gradient_of_a_worker_points_at_a_blend_and_at_no_single_image():
-    examples = examples_of([2], least=2)
-    real, _ = examples.members(0)
-    fake = Described(real.images.clone(), *real[1:])
-    gradient = worker_of(examples).answer(None, Stage.WARM_UP, fake)[0].gradient
-    offsets = real.images - real.images.mean(0)
-    assert gradient.sign()[offsets != 0].equal(offsets.sign()[offsets != 0])
-
-
-@pytest.mark.parametrize("patients", [15, 16])
-def test_the_second_critic_turns_the_gradients_of_ripe_batches_with_means_alone(
-    patients, monkeypatch
-):
-    for name, value in {"SIDE": 8, "_VIEWS": 16, "_RAMP": 1}.items():
-        monkeypatch.setattr(second, name, value)
-    examples = examples_of([patients])
-
-    def gradient(stage, dino):
-        worker = worker_of(examples, dino)
-        for _ in range(2):  # the strength rises from 0
-            fake, _ = examples.batch(examples.shard[:4])
-            answer, *_ = worker.answer(judge_of([]), stage, fake)
-        assert not any(one._has_covariance for one in worker._second._transports)
-        return answer.gradient
-
-    plain = gradient(Stage.FULL, None)
-    assert gradient(Stage.FULL, lambda: patches).equal(plain)
-    assert gradient(Stage.RIPE, None).equal(plain)
-    pulled = gradient(Stage.RIPE, lambda: patches)
-    assert pulled.equal(plain) == (patients < 16)
-    monkeypatch.setattr(second, "_STRENGTH", 0)
-    turns = torch.cosine_similarity(
-        *(one.flatten(1) for one in (pulled, gradient(Stage.RIPE, lambda: patches)))
+@pytest.mark.parametrize("seed", range(3))
+def test_the_gradient_of_the_warm_up_points_at_the_request_whatever_the_sites_images_are(seed):
+    images, asked = torch.rand(2, 1, 8, 8), torch.rand(2, DESCRIBED)
+    one, other = examples_of([6]), examples_of([20, 7])
+    other.images[:] = np.random.default_rng(seed).integers(256, size=other.images.shape)
+    batches = (Described(images.clone(), asked, torch.zeros(2)) for _ in range(2))
+    first, second = (
+        worker_of(site).answer(None, Stage.WARM_UP, next(batches)) for site in (one, other)
     )
-    assert (turns < 0.99).tolist() == [False, False, *[patients == 16] * 2]
+    assert first[0].gradient.equal(second[0].gradient)
+    misses = (images.flatten(1)[:, :DESCRIBED] - asked)[:, :-1]
+    assert first[0].gradient.flatten(1)[:, : DESCRIBED - 1].sign().equal(misses.sign())
 
 
-def test_a_worker_goes_on_from_a_state_without_the_second_critic():
+def test_real_images_reach_the_gradient_only_through_the_heads():
+    images, asked, labels = torch.rand(2, 1, 8, 8), torch.rand(2, DESCRIBED), torch.zeros(2).long()
+
+    def gradient(site, stage):
+        judge = judge_of([])
+        judge.trained[0].data.zero_()
+        fake = Described(images.clone(), asked, labels)
+        return worker_of(site).answer(judge, stage, fake)[0].gradient
+
+    torch.testing.assert_close(
+        gradient(examples_of([20]), Stage.FULL), gradient(examples_of([6]), Stage.WARM_UP)
+    )
+
+
+@pytest.mark.parametrize("state", [{"format": 1}, {"format": 2, "second": {}}])
+def test_a_worker_goes_on_from_an_earlier_state(state):
     before, after = (worker_of(examples_of([6])) for _ in range(2))
     before.rng.random()
-    restored(after, {"format": 1, "rng": unpacked(packed(before.rng), "cpu")})
+    restored(after, state | {"rng": unpacked(packed(before.rng), "cpu")})
     assert packed(after) == packed(before)
 
 
@@ -138,8 +130,7 @@ def test_a_worker_gets_a_blank_batch_then_its_requests_and_all_losses_after_the_
     source, table = source_of()
     assert source.generate("a")[0] is Stage.BLANK
     source.learn({"a": answer_of(mean=0.5)})
-    stages = {WARM_UP - 1: Stage.WARM_UP, WARM_UP: Stage.FULL, second.START - 1: Stage.FULL}
-    for age, wanted in (stages | {second.START: Stage.RIPE}).items():
+    for age, wanted in {WARM_UP - 1: Stage.WARM_UP, WARM_UP: Stage.FULL}.items():
         table.age.fill_(age / AGE_UNIT)
         stage, batch = source.generate("a")
         assert stage is wanted

@@ -10,10 +10,8 @@ import torch
 from p2pgan.gan.models import model
 from p2pgan.images.joint import conditioning
 from p2pgan.images.joint import losses as joint_losses
-from p2pgan.images.joint import prior as joint_prior
 from p2pgan.images.joint.conditioning import Describer
 from p2pgan.images.joint.networks import JointGenerator, new_joint
-from p2pgan.images.joint.prior import Clusters
 from p2pgan.images.joint.replay import Attendance
 from p2pgan.pixels import to_float
 
@@ -118,83 +116,6 @@ def test_the_spectrum_finds_a_wave_in_its_band():
     image = torch.sin(2 * torch.pi * (0.25 * steps[:, None] + 0.1 * steps))
     bands = joint_losses._spectrum(image[None, None]).view(8, 8)
     assert divmod(int(bands.argmax()), 8) == (4, 2)
-
-
-def clustered(seed, least):
-    """Descriptions of two classes, in which some patients have many images."""
-    rng = np.random.default_rng(seed)
-    patients = np.repeat(np.arange(120), rng.choice([1, 1, 2, 12], 120))
-    values = 3 * rng.standard_normal((120, 40))[patients] + rng.standard_normal((len(patients), 40))
-    values, labels = torch.from_numpy(values).float(), patients % 2
-    return values, patients, Clusters.of(values, labels, patients, np.ones(len(labels)), least)
-
-
-@pytest.mark.parametrize("seed", range(8))
-def test_every_cluster_spans_enough_patients(seed):
-    least = 4 + 2 * seed
-    values, patients, found = clustered(seed, least)
-    clusters = found.members
-    assert len(clusters) > 1
-    assert sorted(np.concatenate(clusters)) == [*range(len(values))]
-    assert min(len({*patients[places]}) for places in clusters) >= least
-
-
-@pytest.mark.parametrize("seed", range(3))
-def test_nearby_descriptions_follow_the_nearest_gaussian_of_their_class(seed):
-    values, _, clusters = clustered(seed, 8)
-    rng, own, label = np.random.default_rng(seed), values[seed], seed % 2
-    means, draws = clusters.nearby(rng, own.expand(8000, -1), torch.full((8000,), label))
-    of_class = [one for one, each in enumerate(clusters.labels_G) if each == label]
-    nearest = min(of_class, key=lambda one: (clusters.means_GD[one] - own).norm())
-    assert (means == clusters.means_GD[nearest]).all()
-    along = (draws - means) @ clusters.axes_GDD[nearest] / clusters.variances_GD[nearest].sqrt()
-    torch.testing.assert_close(along.T @ along / 8000, torch.eye(40), atol=0.07, rtol=0)
-
-
-def test_a_gaussian_has_room_beside_the_span_of_its_images():
-    values = torch.randn(12, 60)
-    mean, variances, axes = joint_prior._gaussian(values, np.arange(12), 0)
-    torch.testing.assert_close(mean, values.mean(0))
-    diagonal = (axes * variances @ axes.T).diagonal()
-    torch.testing.assert_close(diagonal, values.var(0, correction=0), atol=0.01, rtol=0)
-    assert variances.min() > 3 * joint_prior._VARIANCE_FLOOR
-
-
-@pytest.mark.parametrize("seed", range(3))
-def test_a_gaussian_has_no_colors_that_its_images_lack(seed):
-    values = torch.randn(20, 60, generator=torch.Generator().manual_seed(seed))
-    values[:, 1] = values[:, 0]
-    _, variances, axes = joint_prior._gaussian(values, np.arange(20), 4)
-    of_tone = values[:, :4].T.cov(correction=0) + joint_prior._VARIANCE_FLOOR * torch.eye(4)
-    torch.testing.assert_close((axes * variances @ axes.T)[:4, :4], of_tone, atol=1e-4, rtol=0)
-    assert variances.min() > 0.9 * joint_prior._VARIANCE_FLOOR
-
-
-def test_a_patient_with_many_images_counts_once():
-    values = torch.cat([torch.full((90, 4), 10.0), torch.zeros(9, 4)])
-    mean, _, _ = joint_prior._gaussian(values, np.array([0] * 90 + [*range(1, 10)]), 2)
-    torch.testing.assert_close(mean, torch.ones(4))
-
-
-def test_the_velocity_is_the_mean_over_all_paths_to_the_gaussian():
-    _, _, clusters = clustered(0, 60)  # one for each class
-    labels, *flow = clusters.flow(np.random.default_rng(0), 20)
-    for label, point, time, velocity in zip(labels, *(one.double() for one in flow), strict=True):
-        mean, axes = clusters.means_GD[label].double(), clusters.axes_GDD[label].double()
-        covariance, eye = axes * clusters.variances_GD[label] @ axes.T, torch.eye(40)
-        solved = torch.linalg.solve(
-            time**2 * covariance + (1 - time) ** 2 * eye, point - time * mean
-        )
-        end, start = mean + time * covariance @ solved, (1 - time) * solved
-        torch.testing.assert_close(velocity, end - start, atol=2e-3, rtol=0)
-
-
-def test_only_images_of_another_class_or_kind_are_foreign():
-    values, patients, clusters = clustered(0, 10)
-    labels = torch.from_numpy(patients % 2)
-    assert not clusters.are_foreign(0.99 * values, labels).any()
-    assert clusters.are_foreign(values, labels + 2).all()
-    assert clusters.are_foreign(values + 10, labels).all()
 
 
 def test_a_site_is_silent_while_its_clock_stands():

@@ -61,8 +61,8 @@ def test_the_warp_rests_where_edges_of_many_patients_stay_in_place():
     def softness(patients):
         site = examples_of([40], patients, least=2)
         alike = site.images[:1] // 2 + site.images.mean((2, 3), keepdims=True).astype("u1") // 2
-        site, clusters = replace(site, images=alike), site.clusters
-        site.clusters = clusters
+        site, divided = replace(site, images=alike), site._divided
+        site._divided = divided
         return site.softness
 
     assert softness(range(40)) == 0

@@ -8,7 +8,7 @@ import torch
 
 from p2pgan.images.joint import replay
 from p2pgan.images.joint.networks import new_joint
-from p2pgan.images.joint.prior import Flow, Regression, are_sound, prior_loss
+from p2pgan.images.joint.prior.flow import Flow, Regression, are_sound, prior_loss
 from p2pgan.images.joint.shampoo import step_all
 from tests.images.stand_ins import blank_generator
 

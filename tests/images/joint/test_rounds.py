@@ -143,9 +143,9 @@ def skip(cohort, node, site, steps):
 
 
 def named(network, vector):
-    """Returns the trained tensors in a flat vector, by their names in the network's module."""
+    """Returns the tensors in a flat vector, by their names in the network's module."""
     (layer,) = network.layers
-    pairs = zip(layer.entries[: layer.trained], network.views(vector.clone()[None]), strict=False)
+    pairs = zip(layer.entries, network.views(vector.clone()[None]), strict=True)
     return {entry.names[0]: entry.for_module(view[0]) for entry, view in pairs}
 
 
@@ -158,6 +158,7 @@ def product_tensors(plan, cohort, node):
 
 def plain_tensors(site):
     found = dict([*site.generator.named_parameters(), *site.heads.named_parameters()])
+    found["profile"] = site.heads.profile
     return found | {f"average weights.{name}": one for name, one in site.average.items()}
 
 

@@ -9,10 +9,10 @@ import torch
 import p2pgan
 from p2pgan.gan.sampler import unknown_classes
 from p2pgan.images.joint.networks import JointGenerator
-from p2pgan.images.joint.small_groups import SmallGroups, merge_shares, taught_clusters
+from p2pgan.images.joint.small_groups import SmallGroups, merge_shares
 from p2pgan.results.saved import Run
 from tests.images.plans import SMALL, plan_of
-from tests.images.stand_ins import DESCRIBED, examples_of
+from tests.images.stand_ins import examples_of
 
 pytestmark = pytest.mark.usefixtures("pretrained")
 
@@ -71,30 +71,9 @@ def test_a_site_trains_on_a_small_class_only_once_the_others_have_enough(tmp_pat
     assert [*map(torch.equal, trained(1), trained(2), strict=True)] == [True, False]
 
 
-@pytest.mark.parametrize("is_full", [True, False])
-def test_one_patient_moves_the_taught_mean_less_than_in_a_class_at_the_limit(tmp_path, is_full):
-    def means(seed):
-        plan = plan_of(
-            write_sites(tmp_path / f"{seed}", (12, 1), (12, 12), seed_of_last=seed), **POOLING
-        )
-        (examples,) = plan.cohort(plan.nodes[:1]).task.examples
-        sizes = torch.tensor([[0.0, 0.0], [0.01, JointGenerator.SHARE * is_full]])
-        weights = dict(examples.generator.weights)
-        taught = taught_clusters(examples, weights, sizes, np.random.default_rng(0))
-        return torch.stack([examples.clusters.means_GD[1], taught.means_GD[1]])
-
-    own, taught = (means(1) - means(2)).norm(dim=1)
-    assert 0 < taught < own / 10 if is_full else taught == 0
-
-
-def test_draws_that_run_away_do_not_drag_a_pool_along(tmp_path):
-    plan = plan_of(write_sites(tmp_path / "sites", (12, 1), (12, 12)), **POOLING)
-    (examples,) = plan.cohort(plan.nodes[:1]).task.examples
-    sizes = torch.tensor([[0.0, 0.0], [0.01, JointGenerator.SHARE]])
-    weights, rng = dict(examples.generator.weights), np.random.default_rng(0)
-    for gain in (0.2, 0.5, 1.0, 1e6):
-        weights["prior_out"] = gain * torch.randn_like(weights["prior_out"])
-        assert taught_clusters(examples, weights, sizes, rng).means_GD.abs().max() < 16
+def test_a_small_group_gets_the_noise_that_its_own_few_patients_need():
+    large, small = examples_of([20, 4], pools=True).profile.mean_errors_G
+    assert small > 20 * large
 
 
 @pytest.mark.slow
@@ -156,30 +135,6 @@ def test_a_small_class_is_admitted_only_once_all_sites_together_have_enough(othe
 def test_the_prior_learns_a_pooled_class_under_the_code_of_no_site():
     small = SmallGroups(examples_of([6, 2], pools=True), 7)
     assert small.slots(torch.tensor([0, 1, 0])).tolist() == [7, JointGenerator.SLOTS, 7]
-
-
-@pytest.mark.parametrize(("others", "pull"), [(-0.06, 0.75 * 2 / 5), (0.01, 0)])
-def test_a_pool_is_taught_as_a_mixture_of_the_priors_own_draws_and_the_group(
-    others, pull, monkeypatch
-):
-    examples, asked = examples_of([6, 2], pools=True), []
-    spreads = torch.linspace(0.5, 3, DESCRIBED)
-
-    def draw(self, weights, noise, labels, slots):
-        asked.append({*zip(labels.tolist(), slots.tolist(), strict=True)})
-        return 1 + spreads * noise.sign()
-
-    monkeypatch.setattr(JointGenerator, "draw", draw)
-    sizes = torch.tensor([[0.01, 0], [-0.04, others], [0, 0], [0, 0]])
-    own, taught = examples.clusters, taught_clusters(examples, {}, sizes, np.random.default_rng(0))
-    assert asked == [{(1, JointGenerator.SLOTS if pull else 1)}]
-    mean, axes = own.means_GD[1], own.axes_GDD[1]
-    variances = (axes * own.variances_GD[1] @ axes.T).diagonal()
-    wanted = (1 - pull) + pull * mean
-    squares = (1 - pull) * (spreads.square().clamp(max=4) + 1) + pull * (variances + mean**2)
-    torch.testing.assert_close(taught.means_GD, torch.stack([own.means_GD[0], wanted]))
-    torch.testing.assert_close(taught.variances_GD[1], squares - wanted**2)
-    assert taught.axes_GDD.equal(torch.stack([own.axes_GDD[0], torch.eye(DESCRIBED)]))
 
 
 def test_a_pool_counts_at_least_as_much_as_an_average_site():

@@ -27,8 +27,8 @@ class Source:
         )
 
 
-def aimed(tokens, classes, **given):
-    moments, result = Moments(CLASSES), Transport(**given)
+def aimed(tokens, classes):
+    moments, result = Moments(CLASSES), Transport()
     for piece in zip(tokens.split(7), classes.split(7), strict=True):
         moments.add(*piece)
     result.aim(moments, is_new=True)
@@ -88,33 +88,6 @@ def test_tokens_that_follow_the_pull_get_the_real_means_and_covariance(seed, mon
     wanted = gaussians(critic.whitened(real[0]), real[1])
     for found, expected in zip(gaussians(tokens, classes), wanted, strict=True):
         np.testing.assert_allclose(found, expected, atol=0.05)
-
-
-@pytest.mark.parametrize("has_covariance", [False, True])
-@pytest.mark.parametrize("seed", range(6))
-def test_without_the_covariance_the_pull_knows_only_means_and_their_spread(seed, has_covariance):
-    """The second site has the same means and total variance, but none of the same tokens."""
-    places = [1, 9][seed % 2]
-    tokens, classes = Source(seed, places)(40)
-    means = torch.tensor(gaussians(tokens, classes)[0]).float()[classes]
-    turn = torch.tensor(np.linalg.qr(np.random.default_rng(seed).normal(size=(WIDTH, WIDTH))).Q)
-    pulls = []
-    for real in (tokens, means + (tokens - means) @ turn.float()):
-        fake = Source(100 + seed, places)
-        critic = following(aimed(real, classes, has_covariance=has_covariance), fake, 600)
-        made, of_made = fake(8)
-        made.requires_grad_()
-        whitened = critic.whitened(made)
-        pulls += torch.autograd.grad(whitened, made, critic.gradient(whitened.detach(), of_made))
-    assert torch.allclose(*pulls, atol=1e-4) != has_covariance
-
-
-@pytest.mark.parametrize("seed", range(3))
-def test_without_the_covariance_the_pull_hides_the_sizes_of_the_classes(seed):
-    (tokens, classes), (made, of_made) = Source(seed, 9)(40), Source(100 + seed, 9)(8)
-    more = torch.cat([tokens, tokens[classes == 0]]), torch.cat([classes, classes[classes == 0]])
-    critics = (aimed(*real, has_covariance=False) for real in ((tokens, classes), more))
-    torch.testing.assert_close(*(one.gradient(one.whitened(made), of_made) for one in critics))
 
 
 @pytest.mark.parametrize("value", [0.0, 19.0])

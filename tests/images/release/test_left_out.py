@@ -8,7 +8,8 @@ import pytest
 from safetensors.torch import load_file
 
 from p2pgan import simulate, train
-from p2pgan.images.audit.audited_sites import audited_sites, has_restarted
+from p2pgan.images.audit.audited_sites import audited_sites
+from p2pgan.images.audit.joint import has_restarted
 from p2pgan.images.joint.site_table import SiteTable
 from p2pgan.paths import data_dir
 from p2pgan.results.saved import Run

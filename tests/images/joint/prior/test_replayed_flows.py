@@ -10,8 +10,10 @@ from p2pgan.images.joint import replay
 from p2pgan.images.joint.descent import Descent
 from p2pgan.images.joint.lanes import Lanes
 from p2pgan.images.joint.networks import new_joint
-from p2pgan.images.joint.prior import Clusters, Flow, prior_loss
+from p2pgan.images.joint.prior.clusters import Clusters
+from p2pgan.images.joint.prior.flow import Flow, prior_loss
 from p2pgan.images.joint.tuned import TunedGenerator
+from tests.images.joint.prior.populations import frames, one_cluster
 
 IMAGES, RATE, ITERATIONS = 200, 0.002, 400
 NO_IMAGES = SimpleNamespace(are_foreign=lambda _, labels: labels < 0)
@@ -30,8 +32,8 @@ class Site:
     def __init__(self, generator, slot, rng):
         self.generator, self.slot, self.rng = generator, slot, rng
         self.real = descriptions_of_one_kind(generator.described)
-        alike = np.zeros(IMAGES, int), np.arange(IMAGES), np.ones(IMAGES)
-        self.clusters = Clusters.of(self.real, *alike, 16, generator)
+        profile = one_cluster(self.real, name=f"{slot}")
+        self.clusters = Clusters.of(profile, frames(), np.ones(1), self.real)
         self.weights = {
             name: one.detach().clone().requires_grad_()
             for name, one in generator.weights.items()

@@ -9,7 +9,7 @@ import torch
 from p2pgan.images.joint.conditioning import mask_columns
 from p2pgan.images.joint.layouts import described as described_mask
 from p2pgan.images.joint.networks import JointGenerator
-from p2pgan.images.joint.prior import Clusters, RareLabels
+from p2pgan.images.joint.prior.dividing import RareLabels, divided
 from tests.images.stand_ins import examples_of
 
 LEAST = 8
@@ -31,10 +31,12 @@ def test_a_cluster_has_enough_patients_with_a_label_or_none(seed, shares):
     rng = np.random.default_rng(seed)
     shown, patients = rng.random((300, len(shares))) < shares, rng.integers(200, size=300)
     values, generator = described(rng, shown)
-    found = Clusters.of(values, np.zeros(300, int), patients, np.ones(300), LEAST, generator)
-    assert sorted(np.concatenate(found.members)) == [*range(300)]
-    assert len(found.members) > 1
-    for rows in found.members:
+    values[:, :30] += 4 * torch.tensor(rng.standard_normal((4, 30)))[patients % 4]  # four kinds
+    rare = RareLabels(values, mask_columns(generator), patients, LEAST)
+    found = divided(values, np.arange(300), patients, LEAST, rare)
+    assert sorted(np.concatenate(found)) == [*range(300)]
+    assert len(found) > 1
+    for rows in found:
         counts = [len({*patients[rows][one]}) for one in shown[rows].T]
         assert all(count == 0 or count >= LEAST for count in counts)
         assert len({*patients[rows]}) >= LEAST
@@ -44,19 +46,15 @@ def test_a_cluster_has_enough_patients_with_a_label_or_none(seed, shares):
 @pytest.mark.parametrize("labels", [1, 3])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_class_with_one_lesion_does_not_tell_which_of_the_sites_lesions_that_is(seed, labels):
-    rng, classes, shown = np.random.default_rng(seed), np.arange(50) // 25, np.ones((50, labels))
+    rng, shown = np.random.default_rng(seed), np.ones((50, labels))
     shown[13:49, -1] = 0
     values, generator = described(rng, shown > 0)
     swapped, columns = values.clone(), mask_columns(generator)
     swapped[[[0], [49]], columns[-1]] = values[[[49], [0]], columns[-1]]
-    one, other = (
-        Clusters.of(each, classes, np.arange(50), np.ones(50), LEAST, generator)
-        for each in (values, swapped)
-    )
-    torch.testing.assert_close(one.means_GD[1], other.means_GD[1])
-    torch.testing.assert_close(one.variances_GD[1], other.variances_GD[1])
-    torch.testing.assert_close(one.means_GD[0], values[:25].mean(0))
-    assert one.means_GD[1, columns[-1][0]] == pytest.approx(-23 / 25)
+    one, other = (RareLabels(each, columns, np.arange(50), LEAST) for each in (values, swapped))
+    torch.testing.assert_close(one.hidden(np.arange(25, 50)), other.hidden(np.arange(25, 50)))
+    torch.testing.assert_close(one.hidden(np.arange(25)), values[:25])
+    assert one.hidden(np.arange(25, 50))[:, columns[-1][0]].mean() == pytest.approx(-23 / 25)
 
 
 @pytest.mark.parametrize("labels", [1, 3])
@@ -85,8 +83,7 @@ def test_a_large_site_clusters_and_judges_all_the_few_images_with_a_label(seed):
         return torch.tensor(values).float()
 
     site = replace(site, masks=masks, generator=generator, describe=describe, mask_shapes="drawn")
-    shares = (site.clusters.means_GD[:, -7].numpy() + 1) / 2
-    counts = np.round(shares * [*map(len, site.clusters.members)])
+    counts = np.array([int((one.values_MD[:, -7] > 0).sum()) for one in site._divided[0]])
     assert counts[counts > 0].tolist() == [LEAST]
     assert site.layouts == {0: "compact"}
 
