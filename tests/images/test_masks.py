@@ -151,7 +151,7 @@ def test_the_audit_finds_copied_masks_on_new_images(run, sites, tmp_path, monkey
     if copies:
         monkeypatch.setattr(JointGenerator, "finished", leaking)
     shown = Mock(wraps=with_masks)
-    monkeypatch.setattr("p2pgan.images.audit.audited_sites.with_masks", shown)
+    monkeypatch.setattr("p2pgan.images.audit.joint.with_masks", shown)
     monkeypatch.setattr(Examples, "layouts", {0: "scattered"})
     describe = Describer.__call__
     with patch.object(Describer, "__call__", autospec=True, side_effect=describe) as described:

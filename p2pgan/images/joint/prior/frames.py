@@ -23,7 +23,7 @@ _LOGARITHM_MAX: Final = 8.0
 _SHARE_MAX, _SQUARE_MAX_MIN = 1 / 8, 4.0
 """The share of a variance that one patient may make up, unless that is within two deviations."""
 
-_TRUSTED: Final = 16
+_TRUSTED: Final = 8
 """The patients whose own spread is used. That of fewer is too small to measure their noise by."""
 
 
