@@ -232,8 +232,8 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
         monkeypatch.setattr(f"p2pgan.images.joint.examples.{name}", 1)
     given = {"model": "joint-16-gray", "data": images(), "score": UNTRAINED, "batch_size": 2}
     run = p2pgan.simulate(**SMALL | given | {"iterations": 16, "exchange_every": 4})
-    assert 0 < max(waits[2:]) <= 4
-    assert starts[4] - starts[2] <= 2 * (4 + 2) + 2  # a round of both nodes and their guards
+    assert 0 < max(waits[2:]) <= 5  # one of them reads the shared profile
+    assert starts[4] - starts[2] <= 2 * (5 + 2) + 2  # a round of both nodes and their guards
     saved = Run.open(run.path)
     assert SiteTable.of(saved.checkpoint("0").generator, saved.model.sites).iterations() == 16
 

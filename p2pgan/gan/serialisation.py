@@ -45,9 +45,9 @@ def unpacked(data: bytes, device: torch.device) -> Any:
 
 def current_piece(data: bytes, model: Model) -> bytes:
     """Returns bytes from `packed`, in which all that follows a network's layout fits `model`."""
-    if not model.sites:
-        return data
     lengths = Lengths(model.discriminator.parameters, model.discriminator.size)
+    if not model.sites or lengths.trained == lengths.whole:
+        return data
     return packed(lengths.current(unpacked(data, torch.device("cpu"))))
 
 

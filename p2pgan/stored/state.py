@@ -41,6 +41,8 @@ def current(saved: dict[str, Any] | None, owner: Any) -> dict[str, Any]:
         entries["round"] = {"tracked": dict(zip(nets, entries["tracked"], strict=True))}
     if "coordinator" in owner.STATE:  # it makes the waiting batches again
         entries.pop("batches", None)
+    if "wishes" in owner.STATE:  # the workers' class means had no noise
+        entries.pop("images", None)
     return {name: entries[name] for name in owner.STATE if name in entries}
 
 

@@ -198,17 +198,18 @@ class Examples:
 
     @cached_property
     def _values_MD(self) -> Tensor:
-        """The descriptions of the images that are clustered, class by class."""
+        """The descriptions of the images that are clustered, class by class, on the CPU."""
         indices = self.shard[np.concatenate(self._clustered)]
-        return torch.stack([self._descriptions[index] for index in indices.tolist()])
+        return torch.stack([self._descriptions[index] for index in indices.tolist()]).cpu()
 
     @cached_property
     def _divided(self) -> tuple[list[Cluster], np.ndarray]:
         """The images of each cluster, and how often training draws it."""
-        places, values_MD = np.concatenate(self._clustered), self._values_MD.cpu()
+        places, values_MD = np.concatenate(self._clustered), self._values_MD
         indices, patients = self.shard[places], self.patients[places]
         rare = RareLabels(values_MD, mask_columns(self.generator), patients, self.least)
-        secrets = np.array([secret_of(self.images[index]) for index in indices])
+        planes = [one[indices] for one in (self.images, self.masks) if one is not None]
+        secrets = np.array([*map(secret_of, *planes, strict=True)])
         labels, clusters, chances = self.labels[indices], [], []
         for label, chance in zip(np.unique(labels).tolist(), self._classes[1], strict=True):
             of_class = np.flatnonzero(labels == label)
@@ -227,7 +228,7 @@ class Examples:
 
     def clusters_of(self, profile: Profile) -> Clusters:
         """Returns the Gaussians of the site's own profile, or of one that sharing has improved."""
-        return Clusters.of(profile, self.frames, self._divided[1], self._values_MD)
+        return Clusters.of(profile, self.frames, self._divided[1], self._values_MD, self.device)
 
     @cached_property
     def clusters(self) -> Clusters:

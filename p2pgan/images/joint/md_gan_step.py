@@ -49,6 +49,10 @@ FLOW_POINTS: Final = 32
 _PATIENCE: Final = 16
 """The iterations without an answer after which a worker's images are replayed."""
 
+_MEAN_MOVED: Final = 6.0
+"""The distance of a class's mean from which its images are others. One more image gives a profile
+new noise, which moves the mean of 20 patients by about 5."""
+
 _MISFIT_FLOOR: Final = 1e-4
 
 
@@ -259,7 +263,7 @@ class JointSource:
         """Begins a new edition of a worker's row if it has restarted with other images."""
         labels = answer.sizes_K1[:, 0].nonzero().flatten()
         class_means = {label: answer.class_means_KD[label].tolist() for label in labels.tolist()}
-        if not are_alike(class_means, self._images.setdefault(worker, class_means)):
+        if not are_alike(class_means, self._images.setdefault(worker, class_means), _MEAN_MOVED):
             self._images[worker] = class_means
             self._site_table.renew(self.table.slot(worker))
 

@@ -273,10 +273,10 @@ class Tenure:
             self.began = min(self.began, now - clock)
 
 
-def are_alike(one: ClassMeans, other: ClassMeans) -> bool:
+def are_alike(one: ClassMeans, other: ClassMeans, moved: float = _MEAN_MOVED) -> bool:
     """Returns whether two sets of images have the same classes, and none that is much changed."""
     return one.keys() == other.keys() and all(
-        math.dist(one[label], other[label]) < _MEAN_MOVED for label in one
+        math.dist(one[label], other[label]) < moved for label in one
     )
 
 

@@ -337,7 +337,8 @@ class JointTask:
             learner.sharing = Sharing(examples.profile, learner.slot, examples.frames)
         if not self._played(learner):
             learner.sharing.contribute(shared_V)
-        return examples.clusters_of(learner.sharing.combined(shared_V))
+        profile = learner.sharing.combined(shared_V)
+        return examples.clusters if profile is examples.profile else examples.clusters_of(profile)
 
     def _factor(self, learner: _Learner) -> Callable[[str], float]:
         stands_for = rates.shortfall(learner.period, self.period)

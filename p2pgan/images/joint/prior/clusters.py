@@ -12,6 +12,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.devices import to_device
+from p2pgan.gan.modules.state import CPU
 from p2pgan.images.joint.prior.flow import normal, times_of
 from p2pgan.images.joint.prior.frames import Frames
 from p2pgan.images.joint.prior.profiles import TONE_NOISE, Profile
@@ -40,18 +41,23 @@ class Clusters:
 
     @classmethod
     def of(
-        cls, profile: Profile, frames: Frames, chances_G: np.ndarray, values_MD: Tensor
+        cls,
+        profile: Profile,
+        frames: Frames,
+        chances_G: np.ndarray,
+        values_MD: Tensor,
+        device: torch.device = CPU,
     ) -> Clusters:
-        """The site's descriptions `values_MD` give only the reach, and the device."""
+        """The site's descriptions `values_MD`, which are on the CPU, give only the reach."""
         means_GD, covariances_GDD = gaussians_of(profile, frames)
         variances_GD, axes_GDD = torch.linalg.eigh(covariances_GDD)
         variances_GD = variances_GD.clamp(min=0) + _VARIANCE_FLOOR
         roots_GDD = axes_GDD * variances_GD.sqrt()[:, None] @ axes_GDD.mT
+        reach = float(torch.cdist(values_MD, means_GD.float()).amin(1).max())
         means_GD, variances_GD, axes_GDD, roots_GDD = (
-            one.to(values_MD) for one in (means_GD, variances_GD, axes_GDD, roots_GDD)
+            to_device(one.float(), device) for one in (means_GD, variances_GD, axes_GDD, roots_GDD)
         )
-        labels_G = torch.tensor(profile.labels, device=values_MD.device)
-        reach = float(torch.cdist(values_MD, means_GD).amin(1).max())
+        labels_G = to_device(np.array(profile.labels), device)
         return cls(labels_G, means_GD, variances_GD, axes_GDD, roots_GDD, chances_G, reach)
 
     def flow(self, rng: np.random.Generator, count: int) -> tuple[Tensor, Tensor, Tensor, Tensor]:
@@ -117,6 +123,7 @@ def gaussians_of(profile: Profile, frames: Frames) -> tuple[Tensor, Tensor]:
     errors_GF = profile.frame_errors_G[:, None].expand_as(profile.frames_GF)
     roots_GDD = frames.power(_shrunk(profile.frames_GF, errors_GF, parts), 0.5)
     errors_GD = profile.mean_errors_G[:, None] * roots_GDD.square().sum(1)
+    errors_GD *= profile.frame_errors_G.clamp(min=1)[:, None]  # so rough a frame may be too small
     errors_GD[:, frames.tone] *= TONE_NOISE**2
     means_GD = _shrunk(profile.means_GD, errors_GD, frames.parts)
     return means_GD, roots_GDD @ profile.factors.covariance(frames) @ roots_GDD

@@ -42,7 +42,7 @@ class Factors(NamedTuple):
     """The number of sites whose noise has been averaged."""
 
     @classmethod
-    def of(cls, offsets_MD: Tensor, shares_M: Tensor, patients: int, noise: Noise) -> Factors:
+    def of(cls, offsets_MD: Tensor, shares_M: Tensor, patients: float, noise: Noise) -> Factors:
         """Takes each image's offset from its cluster's mean, in units of the cluster's frame."""
         size, offsets_MD = offsets_MD.shape[1], offsets_MD * limits(offsets_MD)
         affordable = _NOISE_ENERGY * BUDGET["factors"] * (patients / size) ** 2

@@ -45,9 +45,9 @@ def limits(standardized_MV: Tensor) -> Tensor:
     return (_ENERGY_MAX * standardized_MV.shape[1] / energies_M1).clamp(max=1).sqrt()
 
 
-def secret_of(image: np.ndarray) -> str:
-    """Returns a hash of an image's pixels, which nothing else stores or sends."""
-    return hashlib.sha256(b"noise" + image.tobytes()).hexdigest()
+def secret_of(*planes: np.ndarray) -> str:
+    """Returns a hash of an image and any mask, which nothing else stores or sends."""
+    return hashlib.sha256(b"".join([b"noise", *(one.tobytes() for one in planes)])).hexdigest()
 
 
 class Noise:

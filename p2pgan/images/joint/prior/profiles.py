@@ -7,6 +7,7 @@ several clusters counts less in each.
 Shape letters: M images, G clusters, D description, F frame.
 """
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -73,15 +74,18 @@ def profile_of(clusters: Sequence[Cluster], frames: Frames) -> Profile:
         np.concatenate([np.unique(one.patients) for one in clusters]), return_counts=True
     )
     weights = np.sqrt(1 / memberships)  # a patient's squared weights sum to 1
-    fitted = [
-        _fitted(one, weights[np.searchsorted(known, one.patients)], frames) for one in clusters
-    ]
-    factors = Factors.of(
-        torch.cat([one.offsets_MD for one in fitted]),
-        image_shares(patients).double(),
-        len(known),
-        Noise(f"site {secret}" for one in clusters for secret in one.secrets),
+    # Noise that returned in another shape, beside other clusters, could be solved for.
+    noise = Noise(
+        f"{secret} {one.label} {len(np.unique(one.patients))} {frames.described}"
+        for one in clusters
+        for secret in one.secrets
     )
+    fitted = [
+        _fitted(one, weights[np.searchsorted(known, one.patients)], frames, noise)
+        for one in clusters
+    ]
+    offsets_MD = torch.cat([one.offsets_MD for one in fitted])
+    factors = Factors.of(offsets_MD, image_shares(patients).double(), _rounded(len(known)), noise)
     shaping_DD, is_told_D = _shaping(factors, frames), _told_values(fitted, frames)
     means, mean_errors = zip(
         *(_noisy_mean(one, frames, shaping_DD, is_told_D) for one in fitted), strict=True
@@ -102,14 +106,19 @@ def mean_error(values: float, patients: float) -> float:
     return deviation("means", values, patients) ** 2 + 1 / patients
 
 
-def _fitted(cluster: Cluster, weights_M: np.ndarray, frames: Frames) -> _Fitted:
+def _rounded(patients: float) -> float:
+    """Rounds to a quarter octave, since the size of the noise is told, and would give the count."""
+    return float(2 ** (round(4 * math.log2(patients)) / 4))
+
+
+def _fitted(cluster: Cluster, weights_M: np.ndarray, frames: Frames, noise: Noise) -> _Fitted:
     count = len(np.unique(cluster.patients))
     shares_M = image_shares(cluster.patients).double() * torch.from_numpy(weights_M)
     patients, shares_M = count * float(shares_M.sum()), shares_M / shares_M.sum()
     frame_F, values_MD = frames.fitted(cluster.values_MD.double(), shares_M, count)
     mean_D = shares_M @ values_MD
     offsets_MD = (values_MD - mean_D) @ frames.power(frame_F, -0.5)
-    return _Fitted(mean_D, frame_F, offsets_MD, shares_M, patients, Noise(cluster.secrets))
+    return _Fitted(mean_D, frame_F, offsets_MD, shares_M, _rounded(patients), noise)
 
 
 def _shaping(factors: Factors, frames: Frames) -> Tensor:

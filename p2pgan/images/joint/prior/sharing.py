@@ -23,6 +23,7 @@ from typing import Final
 import torch
 from torch import Tensor
 
+from p2pgan.devices import to_device
 from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.images.joint.prior.factors import Factors
 from p2pgan.images.joint.prior.frames import Frames
@@ -86,14 +87,14 @@ class Sharing:
 
     def contribute(self, shared_V: Tensor) -> None:
         """Moves the shared profile toward the site's own, in place."""
-        shared_V.nan_to_num_(0, 0, 0).lerp_(self._told_V.to(shared_V), _PULL)
+        shared_V.nan_to_num_(0, 0, 0).lerp_(to_device(self._told_V.float(), shared_V.device), _PULL)
 
     def combined(self, shared_V: Tensor) -> Profile:
         """Returns the site's profile, improved by those parts of the shared one that are alike."""
         presence_S, of_factors, rows = self._split(shared_V.cpu().double().nan_to_num(0, 0, 0))
         _, own_of_factors, own_rows = self._split(self._told_V)
         presence_S = presence_S.clamp(min=0)
-        if not presence_S.any():
+        if presence_S.count_nonzero() == presence_S[self._slot].count_nonzero():  # it is alone
             return self.own
         # The buffer is a mean, of which this site is taken to be at least a usual part.
         usual = presence_S.square().sum() / presence_S.sum()
@@ -116,7 +117,7 @@ class Sharing:
     def _frame(self, cluster: int, shared_F: Tensor, share: float) -> tuple[Tensor, float]:
         gap_F = self.own.frames_GF[cluster] - shared_F
         kept = _kept(gap_F, (1 - share) * float(self.own.frame_errors_G[cluster]))
-        return shared_F + kept * gap_F, kept
+        return self.own.frames_GF[cluster] - (1 - kept) * gap_F, kept
 
     def _mean(
         self, cluster: int, shared_D: Tensor, frame_F: Tensor, share: float
@@ -128,7 +129,7 @@ class Sharing:
         error, kept_D = (1 - share) * float(self.own.mean_errors_G[cluster]), gap_D.clone()
         for part in frames.parts:
             kept_D[part] = _kept(standardized_D[part], error)
-        return shared_D + kept_D * gap_D, float(kept_D.mean())
+        return self.own.means_GD[cluster] - (1 - kept_D) * gap_D, float(kept_D.mean())
 
     def _factors(self, values: Tensor, share: float) -> Factors:
         own, size = self.own.factors, self._frames.described

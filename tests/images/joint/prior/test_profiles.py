@@ -98,8 +98,15 @@ def test_the_same_images_get_the_same_noise_in_any_order_and_other_images_get_ot
     reordered.shard = reordered.patients = reordered.shard[::-1]
     changed.images[-1, 0, -1, -1] += 1  # no description has this pixel
     torch.testing.assert_close(site.profile.means_GD, reordered.profile.means_GD)
-    torch.testing.assert_close(site.profile.frames_GF[0], changed.profile.frames_GF[0])
-    assert (site.profile.frames_GF[1] - changed.profile.frames_GF[1]).norm() > 0.1
+    moved_G = (site.profile.frames_GF - changed.profile.frames_GF).norm(dim=1)
+    assert (moved_G > 0.1).all(), "a class that has not changed gets new noise too"
+
+
+def test_what_is_told_of_the_noise_gives_only_rounded_numbers_of_patients():
+    values, _ = Population.of(0, 1).drawn(137, 0)
+    one, other = one_cluster(values), one_cluster(values[:-9])
+    assert one.mean_errors_G.equal(other.mean_errors_G)
+    assert one.factors[2:] == other.factors[2:]
 
 
 def test_values_that_never_vary_stay_where_they_are():

@@ -79,6 +79,12 @@ def test_forged_values_give_no_wrong_prior(seed, is_signed, scale):
     assert population.distance(site.combined(forged)) < 1.3 * population.distance(site.own)
 
 
+def test_a_vast_forged_mean_leaves_the_own_one_whole():
+    site, copy = gossiped([Population.of(0).profile(200, one) for one in range(2)])[0]
+    site._split(copy)[2][:, 1:] = 1e20
+    torch.testing.assert_close(site.combined(copy).means_GD, site.own.means_GD)
+
+
 def test_a_class_beyond_the_shared_ones_keeps_its_own_mean(monkeypatch):
     monkeypatch.setattr(sharing, "CLASSES", 1)
     site, copy = gossiped([Population.of(0).profile(200, one) for one in range(2)])[0]
