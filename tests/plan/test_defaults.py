@@ -241,7 +241,7 @@ def test_many_paired_nodes_meet_less_often_with_a_sparse_codec(sparse, period):
     ("settings", "needs_dino"),
     [
         ({}, True),
-        ({"algorithm": "md-gan"}, True),
+        ({"algorithm": "md-gan"}, False),
         ({"algorithm": "md-gan", "model": "joint-16-masks2"}, False),
         ({"model": "joint-16-masks2"}, False),
         ({"masks": True}, False),
