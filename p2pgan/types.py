@@ -1,5 +1,6 @@
 """Types and constants that all layers share."""
 
+from enum import StrEnum
 from typing import Literal
 
 Net = Literal["G", "D"]
@@ -23,3 +24,11 @@ SUMMANDS_MIN = 3
 
 SITE_SEPARATOR = "|"
 """Ends each path in a `sites:` data set that lists its sites instead of naming their folder."""
+
+
+class Role(StrEnum):
+    """The role of a node in a run."""
+
+    auto = "auto"
+    coordinator = "coordinator"
+    worker = "worker"

@@ -13,13 +13,14 @@ from p2pgan.api.settings import Settings
 from p2pgan.api.tracking import Track, Tracking
 from p2pgan.daemon import control
 from p2pgan.daemon.background import Background
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.errors import ConfigError, TransportError
 from p2pgan.gan.model import OWN_MODELS
 from p2pgan.paths import PathLike, absolute
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results import saved
+from p2pgan.types import Role
 from p2pgan.user_code import is_own
 from p2pgan.views.summary import summarise
 

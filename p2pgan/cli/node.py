@@ -10,8 +10,8 @@ from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.node_control import checkpoint, pause, peers, resume, scores, status, stop
 from p2pgan.cli.options import TrackOption, values_of, with_sources
 from p2pgan.cli.terminal import say
-from p2pgan.daemon.start.node_options import NodeOptions, Role
 from p2pgan.request.sources import Sources
+from p2pgan.types import Role
 
 app = group("Start one daemon, or query and control running ones.")
 
@@ -143,6 +143,8 @@ def start(
 
     Example: p2pgan node start --join tcp://10.0.0.3:5550 --keys keys --data ./scans
     """
+    from p2pgan.daemon.start.node_options import NodeOptions  # other commands load no daemon
+
     sources = sources.with_options(overlay=overlay, keys=keys, algorithm=algorithm)
     options = NodeOptions(id, role, address, advertise, run, out, resume, http, insecure, data)
     with ended_by_interrupt():  # until the node's loop takes over

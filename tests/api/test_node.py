@@ -15,11 +15,12 @@ import p2pgan
 from p2pgan.api import node as nodes
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon import background, control
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.types import Role
 from tests.api.given import QUICK, labelled, pair, pixels
 from tests.ports import free_addresses
 

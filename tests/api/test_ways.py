@@ -17,7 +17,7 @@ from p2pgan.comparison.grid import Grid
 from p2pgan.comparison.play import WAYS
 from p2pgan.config.toml import flat, read_settings, to_tables, to_toml
 from p2pgan.daemon import joining
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.errors import ConfigError, P2PGanError
@@ -27,6 +27,7 @@ from p2pgan.plan import compatibility, prepare
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.request.planning import Daemon, Request, choose_settings
 from p2pgan.request.sources import Sources
+from p2pgan.types import Role
 from tests.ports import free_addresses
 from tests.sites import write_shaded
 

@@ -21,11 +21,12 @@ from p2pgan.cli.node_control import _tell_faults
 from p2pgan.daemon import control
 from p2pgan.daemon.health import Waits
 from p2pgan.daemon.network.keys import create
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.errors import P2PGanError
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped
 from p2pgan.record.writer import RecordWriter
+from p2pgan.types import Role
 from p2pgan.views.summary import unaccounted
 from tests.cli.overlays import overlay_file
 from tests.daemon.forked import Forked

@@ -8,9 +8,10 @@ import pytest
 
 from p2pgan import files
 from p2pgan.daemon.process import run_node
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.request.sources import Sources
+from p2pgan.types import Role
 
 SETTINGS = ["iterations=2", "score.samples=8", "score.times=1", "score.scorer=random"]
 

@@ -9,13 +9,14 @@ from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.daemon.directory import Local, keep_local, local_of, node_settings, unshared
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.request.sources import Sources
+from p2pgan.types import Role
 
 KEYS = ("daemon.http", "daemon.threads", "daemon.wait_s", "score.every", "engine.threads")
 

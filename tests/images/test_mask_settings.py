@@ -11,7 +11,7 @@ import pytest
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import told_settings, with_settings
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.data.datasets import Dataset, labels_shown
 from p2pgan.errors import ConfigError, DataError
@@ -27,6 +27,7 @@ from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.links.meeting import READING, Meeting
 from p2pgan.protocol.messages import MAX_MASK_MARKS, Findings
 from p2pgan.request.sources import Sources
+from p2pgan.types import Role
 
 PLACES = {"0": "tcp://127.0.0.1:1", "1": "tcp://127.0.0.1:2"}
 """Nobody is called there."""

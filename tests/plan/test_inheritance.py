@@ -10,7 +10,7 @@ import pytest
 import torch
 
 import p2pgan
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import about_of
@@ -20,6 +20,7 @@ from p2pgan.plan.prepare import prepare
 from p2pgan.request.planning import Request, choose_settings
 from p2pgan.request.sources import Sources
 from p2pgan.results.saved import Run
+from p2pgan.types import Role
 from tests.sites import write_sites
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:.*training was too short")]

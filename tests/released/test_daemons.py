@@ -3,9 +3,10 @@
 import pytest
 
 from p2pgan.config.toml import read_tables
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.request.sources import Sources
+from p2pgan.types import Role
 from tests.released.archives import unpack
 
 

@@ -9,12 +9,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.overlay import files
 from p2pgan.overlay.group_file import slots_of
 from p2pgan.request.sources import Sources
 from p2pgan.results.saved import Run
+from p2pgan.types import Role
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done
 from tests.ports import free_ports

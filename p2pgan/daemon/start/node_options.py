@@ -1,20 +1,13 @@
 """The options of a starting node that are not settings of its run."""
 
-from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
+
+from p2pgan.types import Role
 
 if TYPE_CHECKING:
     from p2pgan.config.run import RunConfig
     from p2pgan.record.rundir import RunDirectory
-
-
-class Role(StrEnum):
-    """The role of a node in a run."""
-
-    auto = "auto"
-    coordinator = "coordinator"
-    worker = "worker"
 
 
 class NodeOptions(NamedTuple):

@@ -36,7 +36,7 @@ from p2pgan.daemon.meeting import Attendance
 from p2pgan.daemon.network.keys import Keyring, check_member, folder_of
 from p2pgan.daemon.start.arrival import Arrival, EditionAtSite
 from p2pgan.daemon.start.group import with_group
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.other_sites import Others, check_classes, other_sites, with_agreed_classes
 from p2pgan.daemon.start.protection import (
     TUNED_PROTECTIONS,
@@ -70,7 +70,7 @@ from p2pgan.request.planning import Daemon, Request, plan_run
 from p2pgan.request.sources import Sources
 from p2pgan.text.escaping import shell_word
 from p2pgan.text.notes import Say
-from p2pgan.types import COORDINATOR
+from p2pgan.types import COORDINATOR, Role
 from p2pgan.user_code import identity, is_own, one_line
 
 

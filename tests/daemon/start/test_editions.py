@@ -16,7 +16,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.daemon.directory import keep_local
 from p2pgan.daemon.network.site_lines import read_sites
 from p2pgan.daemon.start.arrival import AgreedStart, EditionAtSite
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.daemon.startup import keyring_of
 from p2pgan.errors import P2PGanError
@@ -30,6 +30,7 @@ from p2pgan.plan.slots import size_table_of
 from p2pgan.record.rundir import RunDirectory, earlier_runs
 from p2pgan.record.schema import RunOutcome
 from p2pgan.request.sources import Sources
+from p2pgan.types import Role
 from tests.docs.terminal import done, p2pgan
 from tools.reliability.group_lives import live
 

@@ -15,7 +15,7 @@ from p2pgan.config.toml import with_settings
 from p2pgan.daemon.network.keys import Keyring, create, own_pair
 from p2pgan.daemon.network.site_lines import read_sites, site_line
 from p2pgan.daemon.start.group import new_settings, terms_of
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.daemon.start.servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.daemon.startup import keyring_of
@@ -23,6 +23,7 @@ from p2pgan.errors import OverlayError, P2PGanError
 from p2pgan.overlay import files
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.request.sources import Sources
+from p2pgan.types import Role
 from tests.docs.terminal import done, p2pgan
 
 OPTIONS = NodeOptions(None, Role.auto, None, None, None, Path("run"), False, None, False)

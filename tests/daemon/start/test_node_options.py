@@ -5,9 +5,10 @@ import pytest
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.network.keys import SECRET
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.errors import OverlayError
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.types import Role
 
 OPTIONS = NodeOptions(None, Role.auto, None, None, None, None, False, None, False)
 

@@ -12,7 +12,7 @@ from p2pgan.config.toml import to_toml
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import joining
 from p2pgan.daemon.start import node_plan
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.errors import ConfigError
@@ -23,6 +23,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.request.sources import Sources
 from p2pgan.results.best_node import taken
 from p2pgan.results.saved import Run
+from p2pgan.types import Role
 from tests.sites import write_sites
 
 PLACES = {"0": "tcp://127.0.0.1:1", "1": "tcp://127.0.0.1:2"}

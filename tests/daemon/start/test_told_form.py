@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from p2pgan.config.toml import told_settings
-from p2pgan.daemon.start.node_options import NodeOptions, Role
+from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.generate import generate
@@ -15,6 +15,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.links.meeting import READING, Meeting
 from p2pgan.request.sources import Sources
+from p2pgan.types import Role
 
 pytestmark = pytest.mark.usefixtures("no_forecasts")
 
