@@ -92,8 +92,7 @@ class Forecast:
         plan = self.plan
         if not plan.model.sites:
             return 0, 1.0
-        steps, factor = plan.model.family.slowdown(plan.setup(plan.shards), plan.first_vectors["G"])
-        return steps // plan.steps_per_iteration, factor
+        return plan.model.family.slowdown(plan.setup(plan.shards), plan.first_vectors["G"])
 
     def lines_in(self, minutes: float, done: int = 0, start_s: float | None = None) -> list[str]:
         """Returns the `lines` of a run in lockstep whose `minutes` began at `start_s`, or now."""

@@ -67,7 +67,7 @@ def current_tensors(
     """Returns a checkpoint's header and tensors as the `wanted` model takes them."""
     if model_kind(about.model).is_read_only:
         return about, {name: tensor for name, tensor in tensors.items() if name != "D"}
-    if wanted is not None and wanted.kind.is_joint:
+    if wanted is not None and model_kind(about.model).is_joint and wanted.kind.is_joint:
         return _with_shared_profile(about, tensors, wanted)
     if wanted is None or about.model != wanted.name + SIGNED:
         return about, tensors

@@ -1,8 +1,10 @@
-"""Checkpoints and handshakes know a model by its digest, so no digest may ever change."""
+"""Checkpoints and handshakes know a model by its digest, so one changes only with a conversion."""
 
 import pytest
 
+from p2pgan.gan.checkpoint import CheckpointHeader
 from p2pgan.gan.models import model
+from p2pgan.stored.checkpoints import current_tensors
 
 DIGESTS = {
     "mlp-digits": "9a29aa97aa06217e-096ae237232257dc",
@@ -27,8 +29,8 @@ DIGESTS = {
     "classifier-digits-signed": "c81be674e57ceeee-72d1bd23d10ffb1e",
     "classifier-mnist-signed": "77d0db6e15a2d007-72d1bd23d10ffb1e",
     "classifier-mnist-cnn-signed": "ff649bf628ef1c1e-72d1bd23d10ffb1e",
-    "joint-8-gray": "7f38e96431bcdb71-9368412c716e1874",
-    "joint-64-masks2": "5ef7a0d39133046c-6d00dbc36deadc38",
+    "joint-8-gray": "7f38e96431bcdb71-b6073fa05571232c",
+    "joint-64-masks2": "5ef7a0d39133046c-577a084f9b5466ac",
     "mixture-8-gray-x2": "aa48c4b1978b85de-4af0adb106811784",
 }
 
@@ -36,3 +38,15 @@ DIGESTS = {
 @pytest.mark.parametrize("name", DIGESTS)
 def test_a_digest_is_the_one_that_checkpoints_hold(name):
     assert model(name).digest() == DIGESTS[name]
+
+
+WITHOUT_SHARED_PROFILE = {
+    "joint-8-gray": "7f38e96431bcdb71-9368412c716e1874",
+    "joint-64-masks2": "5ef7a0d39133046c-6d00dbc36deadc38",
+}
+
+
+@pytest.mark.parametrize(("name", "layout"), WITHOUT_SHARED_PROFILE.items())
+def test_a_released_digest_is_converted(name, layout):
+    about = CheckpointHeader(model=name, layout=layout, run="", node="", iterations=0, sha256="")
+    assert current_tensors(about, {}, model(name))[0].layout == DIGESTS[name]

@@ -114,12 +114,11 @@ def test_the_forecast_counts_the_iterations_of_the_generator_to_begin_with(sites
     assert forecast.seconds(100) == pytest.approx(100 + slower * (critic.SLOWDOWN - 1))
 
 
-@pytest.mark.parametrize(("is_asynchronous", "slower"), [(False, 40), (True, 85)])
-def test_the_forecast_counts_each_step_of_md_gan(sites, is_asynchronous, slower):
-    """Four asynchronous workers make the last 60 steps before the critic in 15 iterations."""
+@pytest.mark.parametrize("is_asynchronous", [False, True])
+def test_the_forecast_of_md_gan_counts_no_second_critic(sites, is_asynchronous):
     settings = {"algorithm": "md-gan", "md__asynchronous": is_asynchronous}
     forecast = Forecast(continued(sites, critic.START // 3 - 60, **settings), 1.0)
-    assert forecast.seconds(100) == pytest.approx(100 + slower * (critic.SLOWDOWN - 1))
+    assert forecast.seconds(100) == pytest.approx(100)
 
 
 @pytest.mark.parametrize(("sizes", "share"), [((12, 12), 0), ((12, 30), 0.5), ((30, 30), 1)])
