@@ -442,6 +442,8 @@ class Branch(_Message, frozen=True, kw_only=True, tag="branch"):
     """Whether the sender wants the receiver's `Branch`."""
     own_progress: Count | UnsetType = UNSET
     """The progress with which the sender has ended its training; unset while it trains."""
+    reach: Mark = 0
+    """A checksum of the nodes that the sender talks to, or 0 if it leaves most to its hubs."""
 
 
 class Confirm(_Message, frozen=True, kw_only=True, tag="confirm"):
@@ -465,6 +467,8 @@ class Confirm(_Message, frozen=True, kw_only=True, tag="confirm"):
     """Whether the sender wants the receiver's `Confirm`."""
     missing: Missing = ()
     """The nodes that the result lacks, as far as the sender knows."""
+    reach: Mark = 0
+    """As in `Branch`."""
 
 
 _ClassName = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_CHARS)]
