@@ -33,7 +33,8 @@ from msgspec.structs import replace
 from p2pgan.protocol.checkpoints import Vote
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.instructions import Adopt, Send
+from p2pgan.protocol.gossip.contacts import Contacts
+from p2pgan.protocol.instructions import Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_MISSING, MAX_SECONDS, Confirm, Member, Missing
 from p2pgan.protocol.settings import LastStepSettings
@@ -119,10 +120,11 @@ class Confirmation:
         core.on_record = self._missing.absences.add
         self._core, self._settings = core, settings
         self._neighborhood, self._exchanges = neighborhood, exchanges
+        self._contacts = Contacts(core, neighborhood)
         self.rows: Callable[[], Sequence[Member]] = tuple
         """Returns the table of members, in which nodes that join the run appear."""
-        self.iterations: Callable[[], int] = int
-        """Returns the iterations behind the node's generator."""
+        self.iterations = 0
+        """The iterations behind the node's generator."""
         self.has_vote = self.is_fetched = self._is_ready = False
         self._has_fetched = False
         """Whether it has fetched a generator since its start, which it does only once."""
@@ -275,6 +277,7 @@ class Confirmation:
         if peer not in self._heard or message.clock > self._heard[peer].clock:
             self._heard[peer] = message
         self._heard_s[peer] = self._core.now
+        self._contacts.hear(peer, message.reach)
         self._busy_s = max(self._busy_s, self._core.now - message.idle_s)
         if message.missing and answers:
             self._hear_missing(message.missing)
@@ -290,11 +293,10 @@ class Confirmation:
         return "" if arrival.peer == self._own.source else "not_asked"
 
     def take(self, arrival: Arrival) -> None:
-        """Starts loading a fetched generator."""
+        """Keeps a fetched generator, which the node loads next."""
         self.arrival, self._own = arrival, replace(self._own, state="busy", source="")
         if not self._is_ready and arrival.peer in self._heard:
             self._missing.settle(self._heard[arrival.peer].missing)
-        self._core.emit(Adopt(arrival=arrival))
 
     def adopted(self, round: int) -> None:
         """Notes that the fetched generator is loaded. The node votes for it once it is saved."""
@@ -331,6 +333,8 @@ class Confirmation:
         if self.is_sure and self._certainty == "unsaved":
             self._certainty = "saving"
             return "save"
+        if not self.is_sure and self._contacts.widen(self._present()):
+            self._asked_s, self._busy_s = -math.inf, now
         present = self._present()
         source = self._source(present)
         if self._may_vote(source):
@@ -382,8 +386,9 @@ class Confirmation:
         since_s = self._core.now - self._settings.silence_s
         return [
             peer
-            for peer in self._neighborhood.ready()
+            for peer in self._contacts.ready()
             if max(self._heard_s.get(peer, 0.0), self._began_s) > since_s
+            or self._contacts.since_s(peer) > since_s
             or self._exchanges.moved_s(peer) > since_s
             or self._exchanges.is_moving(peer)
         ]
@@ -413,7 +418,7 @@ class Confirmation:
         self._sendings[peer] += 1
         self._sent_s[peer] = self._core.now
         self._exchanges.send(
-            peer, ("G",), round=round, parcel=Parcel(purpose="result", number=self.iterations())
+            peer, ("G",), round=round, parcel=Parcel(purpose="result", number=self.iterations)
         )
         return True
 
@@ -448,15 +453,14 @@ class Confirmation:
                 self._update_members()
 
     def _tell_all(self, *, asks: bool = False) -> None:
-        for peer in self._neighborhood.ready():
+        for peer in self._contacts.ready():
             self._tell(peer, asks=asks)
 
     def _tell(self, peer: str, *, asks: bool = False) -> None:
         is_busy = self._own.state == "busy"
         idle_s = 0.0 if is_busy else min(self._core.now - self._busy_s, MAX_SECONDS)
-        message = replace(
-            self._own, clock=self._core.tick(), asks=asks, idle_s=idle_s, missing=self.missing
-        )
+        message = replace(self._own, clock=self._core.tick(), asks=asks, idle_s=idle_s)
+        message = replace(message, missing=self.missing, reach=self._contacts.reach)
         self._core.emit(Send(peer=peer, message=message))
 
     # -- the end -----------------------------------------------------------------------------------

@@ -1,9 +1,9 @@
 """What a peer does after its training: the last step, and the vote on its result.
 
 The peer scores its own generator, takes the last step, adopts and scores what that gives, saves it,
-and then votes (`Confirmation`). `Ending` leads it through those phases. Its two subclasses add a
-last step: the exact mean along a tree (`LastMean`), or rounds of an election or of averaging
-(`LastStep`).
+and then votes (`Confirmation`). An `Ending` takes note of events, and `next_step` tells the peer
+what follows from them. Its two subclasses add a last step: the exact mean along a tree
+(`LastMean`), or rounds of an election or of averaging (`LastStep`).
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.confirmation import Confirmation
+from p2pgan.protocol.gossip.contacts import FEW_NEIGHBORS
 from p2pgan.protocol.gossip.fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip.last_mean import OF_THE_MEAN, LastMean
 from p2pgan.protocol.gossip.last_step import SETTLE_TIMER, LastStep
@@ -33,24 +34,22 @@ ROUND_TIMER: Final = "round"
 
 _NEWS_TIMER: Final = "news"
 
-FEW_NEIGHBORS: Final = 16
-"""A step of the ending looks at all neighbors. With more than these, a node therefore reads all
-messages that have arrived before it takes one."""
+type Step = Cause | Mix | Adopt
+"""What a peer does next: it enters another phase, merges networks, or loads them."""
+
+type Rows = Callable[[], Sequence[Member]]
+"""Returns the table of members."""
 
 
-class Peer(NamedTuple):
-    """All that an ending may ask of its peer, and have it do."""
+class Stand(NamedTuple):
+    """Where a peer is when it asks for its next step."""
 
-    phase: Callable[[], Phase]
-    next_round: Callable[[], int]
-    iterations: Callable[[], int]
-    members: Callable[[], Sequence[Member]]
-    is_stopping: Callable[[], bool]
-    is_mixing: Callable[[], bool]
-    mix: Callable[[Mix | None], None]
-    go: Callable[[Cause], None]
-    """Enters the next phase, and starts any scoring or saving that belongs to it."""
-    watch: PushWatch | None
+    phase: Phase
+    round: int
+    """The number of the round in progress. The rounds of the last step count too."""
+    iterations: int
+    is_stopping: bool
+    is_mixing: bool
 
 
 class Ending:
@@ -61,8 +60,8 @@ class Ending:
     MAY_BEGIN_EARLY: ClassVar = True
     """Whether early stopping, or the end of its partners, may end a node's training."""
 
-    def __init__(self, peer: Peer, trade: Strategy, pace: Pace) -> None:
-        self._peer, self._trade, self._pace = peer, trade, pace
+    def __init__(self, trade: Strategy, pace: Pace, rows: Rows, watch: PushWatch | None) -> None:
+        self._trade, self._pace, self._watch = trade, pace, watch
         self._core, self._settings = trade.core, trade.settings
         self._links = trade.neighborhood, trade.exchanges
         self._length = self._settings.iterations, self._settings.limit_s
@@ -81,8 +80,7 @@ class Ending:
             has_partial_views = around is not None and around.views is not None
             awaited = () if has_partial_views else self._settings.neighbors
             self._vote = Confirmation(self._core, step, *self._links, awaited)
-            self._vote.is_again, self._vote.rows = self._settings.is_again, peer.members
-            self._vote.iterations = peer.iterations
+            self._vote.is_again, self._vote.rows = self._settings.is_again, rows
             self.purposes.add("result")
 
     @property
@@ -132,13 +130,39 @@ class Ending:
 
     # -- from the last step to the vote ------------------------------------------------------------
 
-    def scored(self, running_s: float) -> None:
-        """Goes on once the trained generator or the result is scored, so long after the start."""
+    def scored(self, running_s: float) -> Cause:
+        """Returns what follows the scores of the trained generator, or of the result."""
         if self._step and not self._step.is_over:
-            self._peer.go(Cause.LAST_STEP)
             self._begin_step(running_s)
-        else:  # a vote must survive a crash
-            self._peer.go(Cause.KEEP_DUE if self._vote else Cause.FINISHED)
+            return Cause.LAST_STEP
+        return Cause.KEEP_DUE if self._vote else Cause.FINISHED  # a vote must survive a crash
+
+    def next_step(self, stand: Stand) -> Step | None:
+        """Does what has become possible, and returns the peer's part in it; `None` is to wait."""
+        match stand.phase:
+            case Phase.SETTLING if stand.is_stopping:
+                self._core.emit(CancelTimer(name=SETTLE_TIMER))
+                return Cause.HALTED
+            case Phase.SETTLING:
+                return Cause.BEGUN if self._settle() else None
+            case Phase.CONCLUDING:
+                return self._advance_step(stand)
+            case Phase.CONFIRMING:
+                return Cause.HALTED if stand.is_stopping else self._advance_vote(stand)
+        return None
+
+    def defers_news(self, phase: Phase) -> bool:
+        """Returns whether the next step waits until all messages that have arrived are read.
+
+        A step looks at all neighbors, which for each message of many would take too long.
+        """
+        is_ending = phase in (Phase.CONCLUDING, Phase.CONFIRMING)
+        if not is_ending or len(self._trade.neighborhood.links) <= FEW_NEIGHBORS:
+            return False
+        if not self._has_news:
+            self._has_news = True
+            self._core.emit(SetTimer(name=_NEWS_TIMER, at_s=self._core.now))
+        return True
 
     def _set_round_timer(self) -> None:
         assert self._step is not None
@@ -149,71 +173,51 @@ class Ending:
     def is_judging(self) -> bool:
         return self._step is not None and self._step.judging is not None
 
-    @property
-    def _is_busy(self) -> bool:
-        return self._peer.is_mixing() or self.is_judging
-
     def judged(self, score: float) -> None:
         assert self._step is not None
         self._step.judged(score)
-        self._advance_step()
 
-    def mixed(self, mix: Mix, shares: Mapping[str, float], out_of_line: Collection[str]) -> None:
-        del mix, shares, out_of_line
-        self._advance_step()
-
-    def _end_step(self) -> None:
+    def _end_step(self, stand: Stand) -> Step:
         assert self._step is not None
         self._core.emit(CancelTimer(name=ROUND_TIMER))
         self._step.end()
         if self._step.held is not None:
-            self._peer.go(Cause.CHOSEN)
-            self._core.emit(Adopt(arrival=self._step.held))
-        else:
-            self.adopted()
+            return Adopt(arrival=self._step.held)
+        return self.adopted(stand)
 
     @property
     def fetched(self) -> Arrival | None:
         """The run's result that the node is loading, because it has missed the end."""
         return self._vote.arrival if self._vote else None
 
-    def adopted(self) -> None:
-        """Goes on once the node has the networks of the last step, or a fetched result."""
+    def adopted(self, stand: Stand) -> Cause:
+        """Returns what follows once the node has the last step's networks, or a fetched result."""
         if self._vote and self._vote.arrival:
             # Readers of the log take the merges of one round as one mean, so this has its own.
-            self._vote.adopted(self._peer.next_round() + 1)
+            self._vote.adopted(stand.round + 1)
         else:
-            self._record_step()
-        self._peer.go(Cause.HALTED if self._peer.is_stopping() else Cause.SCORE_DUE)
+            self._record_step(stand)
+        return Cause.HALTED if stand.is_stopping else Cause.SCORE_DUE
 
     def begin_vote(self, fingerprint: str | None) -> bool:
         """Votes with the generator just saved, if that is due. Returns whether it was."""
         if not (self._vote and self.step_taken):
             return False
-        self._peer.go(Cause.LAST_STEP)
         self._vote.begin(fingerprint)
-        self.fired(ROUND_TIMER)
+        self._set_round_timer()
         return True
 
-    def go_on_soon(self) -> None:
-        """Does what a message or a change of a link has made possible."""
-        is_ending = self._peer.phase() in (Phase.CONCLUDING, Phase.CONFIRMING)
-        if not is_ending or len(self._trade.neighborhood.links) <= FEW_NEIGHBORS:
-            self.go_on()
-        elif not self._has_news:
-            self._has_news = True
-            self._core.emit(SetTimer(name=_NEWS_TIMER, at_s=self._core.now))
-
-    def go_on(self) -> None:
-        """Does what an event has made possible."""
-        if self._vote and self._peer.phase() is Phase.CONFIRMING:
-            action = self._vote.advance(self._peer.next_round())
-            if action == "save":
-                self._peer.go(Cause.KEEP_DUE)
-            elif action == "end":
-                self._core.emit(CancelTimer(name=ROUND_TIMER))
-                self._vote.record()
-                self._peer.go(Cause.FINISHED)
+    def _advance_vote(self, stand: Stand) -> Step | None:
+        assert self._vote is not None
+        if self._vote.arrival:
+            return Adopt(arrival=self._vote.arrival)
+        self._vote.iterations = stand.iterations
+        action = self._vote.advance(stand.round)
+        if action != "end":
+            return Cause.KEEP_DUE if action == "save" else None
+        self._core.emit(CancelTimer(name=ROUND_TIMER))
+        self._vote.record()
+        return Cause.FINISHED
 
     @property
     def failure(self) -> str:
@@ -222,25 +226,15 @@ class Ending:
 
     # -- events ------------------------------------------------------------------------------------
 
-    def fired(self, name: str) -> None:
-        if name == ROUND_TIMER and self._peer.phase() in (Phase.CONCLUDING, Phase.CONFIRMING):
+    def fired(self, name: str, phase: Phase) -> None:
+        if name == ROUND_TIMER and phase in (Phase.CONCLUDING, Phase.CONFIRMING):
             self._set_round_timer()
-            self.go_on()
         elif name == _NEWS_TIMER:
             self._has_news = False
-            self.go_on()
 
-    def halt(self) -> None:
-        """Saves and stops as soon as no job of the ending runs."""
-        if self._peer.phase() is Phase.SETTLING:
-            self._core.emit(CancelTimer(name=SETTLE_TIMER))
-        if self._peer.phase() in (Phase.SETTLING, Phase.CONFIRMING):
-            self._peer.go(Cause.HALTED)
-        elif self._peer.phase() is Phase.CONCLUDING:
-            self._advance_step()
-
-    def hear(self, link: Link, message: Message, *, answers: bool) -> bool:
+    def hear(self, link: Link, message: Message, phase: Phase, *, answers: bool) -> bool:
         """Returns `False` for an unexpected message. A paused or stuck node gives no `answers`."""
+        del phase
         if not (self._vote and isinstance(message, Confirm)):
             return False
         self._vote.hear(link.peer, message, answers=answers)
@@ -250,26 +244,23 @@ class Ending:
         if self._vote:
             self._vote.welcomed(link.peer)
 
-    def unwanted(self, arrival: Arrival) -> str:
+    def unwanted(self, arrival: Arrival, phase: Phase) -> str:
         """Returns the reason to refuse networks with one of the `purposes`, if there is one."""
         if self._vote and arrival.purpose == "result":
-            is_due = self._peer.phase() is Phase.CONFIRMING
-            return self._vote.unwanted(arrival) if is_due else "not_asked"
+            return self._vote.unwanted(arrival) if phase is Phase.CONFIRMING else "not_asked"
         return ""
 
-    def take(self, arrival: Arrival) -> None:
+    def take(self, arrival: Arrival, round: int) -> None:
         if self._vote and arrival.purpose == "result":
-            self._peer.go(Cause.CHOSEN)
             self._vote.take(arrival)
         else:
-            self._keep(arrival)
+            self._keep(arrival, round)
 
     def let_go(self, reason: str) -> None:
         if self._vote:
             self._vote.let_go(reason)
 
-    def waits_for(self) -> list[str]:
-        phase = self._peer.phase()
+    def waits_for(self, phase: Phase) -> list[str]:
         if self._step and phase in (Phase.SETTLING, Phase.CONCLUDING):
             return self._step.waits_for()
         return self._vote.waits_for() if self._vote and phase is Phase.CONFIRMING else []
@@ -294,13 +285,21 @@ class Ending:
     def _begin_step(self, running_s: float) -> None:
         """Tells the neighbors that this node's training is over."""
 
-    def _advance_step(self) -> None:
-        """Advances the last step as far as running jobs allow, and ends it if that is due."""
+    def _settle(self) -> bool:
+        """Returns whether the last step begins now."""
+        return True
 
-    def _record_step(self) -> None:
+    def _advance_step(self, stand: Stand) -> Step | None:
+        """Advances the last step as far as running jobs allow, and ends it if that is due."""
+        raise NotImplementedError
+
+    def mixed(self, mix: Mix, shares: Mapping[str, float], out_of_line: Collection[str]) -> None:
+        """Takes the result of a merge that `next_step` has asked for."""
+
+    def _record_step(self, stand: Stand) -> None:
         """Logs the result of the last step, and tells the vote who has taken part."""
 
-    def _keep(self, arrival: Arrival) -> None:
+    def _keep(self, arrival: Arrival, round: int) -> None:
         """Takes networks of the last step."""
 
     def left(self, peer: str) -> None:
@@ -310,12 +309,12 @@ class Ending:
         """Called when the connection to a neighbor breaks."""
 
     def failed_gate(self, peer: str, reason: str) -> None:
-        """Called when a neighbor's networks fail validation."""
+        """Called when a neighbor's networks fail validation during the last step."""
 
     def answered(self, out: Outgoing, reason: str) -> None:
         """Takes a neighbor's answer to networks; an empty `reason` says that it has them."""
 
-    def validate(self) -> None:
+    def validate(self, phase: Phase) -> None:
         """Asserts the invariants of the last step."""
 
 
@@ -327,45 +326,40 @@ class _MeanEnding(Ending):
     _step: LastMean
     _vote: Confirmation
 
-    def __init__(self, peer: Peer, trade: Strategy, pace: Pace) -> None:
-        super().__init__(peer, trade, pace)
+    def __init__(self, trade: Strategy, pace: Pace, rows: Rows, watch: PushWatch | None) -> None:
+        super().__init__(trade, pace, rows, watch)
         assert self._settings.last_step is not None
         self._step = LastMean(self._core, self._settings.last_step, *self._links)
         self.purposes.update(OF_THE_MEAN)
 
     def _begin_step(self, running_s: float) -> None:
         del running_s
-        self._peer.go(Cause.BEGUN)
         trade, transfer_s = self._trade, 0.0
         if isinstance(trade, FreshPairs):
             transfer_s = trade.transfers.slowest_s
             suspects = trade.suspicions.suspects if self._settings.is_guarded else None
             self._step.count_by(trade.record, suspects)
-        elif (watch := self._peer.watch) and watch.drops:
-            self._step.count_by(EQUAL, watch.suspicions.suspects)
+        elif self._watch and self._watch.drops:
+            self._step.count_by(EQUAL, self._watch.suspicions.suspects)
         used_s = self._pace.limit.used_s(self._core.now)
         self._step.begin(used_s, transfer_s, is_sound=not self.has_diverged)
         self._vote.report_missing(self._step.left_out)
-        self.fired(ROUND_TIMER)
+        self._set_round_timer()
 
-    def go_on(self) -> None:
-        if self._peer.phase() is Phase.CONCLUDING:
-            self._advance_step()
-        super().go_on()
-
-    def _advance_step(self) -> None:
-        if not (self._is_busy or self._peer.is_stopping()):
-            self._peer.mix(self._step.advance(self._peer.next_round()))
-        if not self._is_busy and (self._peer.is_stopping() or self._step.is_over):
-            self._end_step()
+    def _advance_step(self, stand: Stand) -> Step | None:
+        if stand.is_mixing or self.is_judging:
+            return None
+        if not stand.is_stopping and (mix := self._step.advance(stand.round)):
+            return mix
+        is_over = stand.is_stopping or (self._step.is_over and self._step.judging is None)
+        return self._end_step(stand) if is_over else None
 
     def mixed(self, mix: Mix, shares: Mapping[str, float], out_of_line: Collection[str]) -> None:
         self._step.merged(mix, shares, out_of_line)
-        self._advance_step()
 
-    def _record_step(self) -> None:
+    def _record_step(self, stand: Stand) -> None:
         self._step.record()
-        if not self._peer.is_stopping():
+        if not stand.is_stopping:
             self._vote.concluded(self._step.participants, self._step.in_mean)
             self._vote.report_missing(self._step.left_out)
 
@@ -373,11 +367,11 @@ class _MeanEnding(Ending):
     def failure(self) -> str:
         return "" if self._vote.is_sure or self._vote.is_unasked else self._step.failure
 
-    def hear(self, link: Link, message: Message, *, answers: bool) -> bool:
+    def hear(self, link: Link, message: Message, phase: Phase, *, answers: bool) -> bool:
         if not isinstance(message, Branch):
-            return super().hear(link, message, answers=answers)
+            return super().hear(link, message, phase, answers=answers)
         # A node that is confirming sends no networks for the mean, so none may wait for it.
-        is_past = self.skips_training or self._peer.phase() is Phase.CONFIRMING
+        is_past = self.skips_training or phase is Phase.CONFIRMING
         self._step.hear(link.peer, message, answers=answers and not is_past)
         return True
 
@@ -389,19 +383,18 @@ class _MeanEnding(Ending):
         self._step.lost(peer)
 
     def failed_gate(self, peer: str, reason: str) -> None:
-        if self._peer.phase() is Phase.CONCLUDING:
-            self._step.failed_gate(peer, reason)
+        self._step.failed_gate(peer, reason)
 
     def answered(self, out: Outgoing, reason: str) -> None:
         if out.purpose in OF_THE_MEAN:
             self._step.answered(out, reason)
 
-    def unwanted(self, arrival: Arrival) -> str:
+    def unwanted(self, arrival: Arrival, phase: Phase) -> str:
         is_of_mean = arrival.purpose in OF_THE_MEAN
-        return self._step.unwanted(arrival) if is_of_mean else super().unwanted(arrival)
+        return self._step.unwanted(arrival) if is_of_mean else super().unwanted(arrival, phase)
 
-    def _keep(self, arrival: Arrival) -> None:
-        self._step.keep(arrival, self._peer.next_round())
+    def _keep(self, arrival: Arrival, round: int) -> None:
+        self._step.keep(arrival, round)
 
     def let_go(self, reason: str) -> None:
         self._step.let_go()
@@ -416,80 +409,69 @@ class _EndingInRounds(Ending):
     _step: LastStep
     _vote: Confirmation
 
-    def __init__(self, peer: Peer, trade: Strategy, pace: Pace) -> None:
-        super().__init__(peer, trade, pace)
+    def __init__(self, trade: Strategy, pace: Pace, rows: Rows, watch: PushWatch | None) -> None:
+        super().__init__(trade, pace, rows, watch)
         self._step = LastStep(self._core, self._settings, *self._links)
-        self._step.rows = peer.members
+        self._step.rows = rows
         self.purposes.update(("judge", "adopt"))
         self._is_due = False
         """Whether a round is due but waits for running work."""
+        self._has_waited = False
+        """Whether the wait for nodes that still train is over."""
 
     def _begin_step(self, running_s: float) -> None:
         self._vote.report_missing()
         self._step.settle(running_s)
-        self.go_on()
 
-    def go_on(self) -> None:
-        if self._peer.phase() is Phase.SETTLING and self._step.may_begin():
-            self._core.emit(CancelTimer(name=SETTLE_TIMER))
-            self._begin_rounds()
-        super().go_on()
-
-    def fired(self, name: str) -> None:
-        phase = self._peer.phase()
-        if name == SETTLE_TIMER and phase is Phase.SETTLING:
-            if self._step.is_wait_over():
-                self._begin_rounds()
-        elif name == ROUND_TIMER and phase is Phase.CONCLUDING:
-            self._end_round()
-        else:
-            super().fired(name)
-
-    def _begin_rounds(self) -> None:
-        self._peer.go(Cause.BEGUN)
-        self._step.begin()
-        self._is_due = True
-        self._advance_step()
-
-    def _end_round(self) -> None:
+    def fired(self, name: str, phase: Phase) -> None:
         step = self._step
-        if step.may_wait() and any(map(self._trade.exchanges.is_sending, step.settings.groups)):
+        if name == SETTLE_TIMER and phase is Phase.SETTLING:
+            self._has_waited = step.is_wait_over()
+        elif name != ROUND_TIMER or phase is not Phase.CONCLUDING:
+            super().fired(name, phase)
+        elif step.may_wait() and any(map(self._trade.exchanges.is_sending, step.settings.groups)):
             self._set_round_timer()
         else:
             self._is_due = True
-            self._advance_step()
 
-    def _advance_step(self) -> None:
-        peer, step = self._peer, self._step
-        if not peer.is_stopping():
+    def _settle(self) -> bool:
+        if not (self._has_waited or self._step.may_begin()):
+            return False
+        self._core.emit(CancelTimer(name=SETTLE_TIMER))
+        self._step.begin()
+        self._is_due = True
+        return True
+
+    def _advance_step(self, stand: Stand) -> Step | None:
+        step = self._step
+        if not stand.is_stopping:
             step.judge_next()
-        if peer.is_stopping() or (self._is_due and step.has_ended()):
-            if not self._is_busy:
-                self._end_step()
-        elif self._is_due and not peer.is_mixing() and step.is_next_due():
-            self._is_due = False
-            self._set_round_timer()
-            step.play(peer.next_round())
-            if arrivals := self._trade.exchanges.take("average"):
-                mix = Mix(arrivals=arrivals)
-                if peer.watch and peer.watch.drops:
-                    mix = peer.watch.guarded(mix, peer.next_round() - 1)
-                peer.mix(mix)
+        if stand.is_stopping or (self._is_due and step.has_ended()):
+            return None if stand.is_mixing or self.is_judging else self._end_step(stand)
+        if not self._is_due or stand.is_mixing or not step.is_next_due():
+            return None
+        self._is_due = False
+        self._set_round_timer()
+        step.play(stand.round)
+        if not (arrivals := self._trade.exchanges.take("average")):
+            return None
+        mix = Mix(arrivals=arrivals)
+        return self._watch.guarded(mix, stand.round) if self._watch and self._watch.drops else mix
 
-    def _record_step(self) -> None:
+    def _record_step(self, stand: Stand) -> None:
         if self._step.held is not None:
-            self._step.adopted(self._peer.next_round() - 1)
+            self._step.adopted(stand.round - 1)
         self._step.record()
-        if not self._peer.is_stopping():
+        if not stand.is_stopping:
             self._vote.concluded(self._step.participants)
             self._vote.report_missing()
 
-    def hear(self, link: Link, message: Message, *, answers: bool) -> bool:
+    def hear(self, link: Link, message: Message, phase: Phase, *, answers: bool) -> bool:
         if isinstance(message, News):
             return self._step.hear(link, message)
         if isinstance(message, Confirm) and message.state in ("voted", "sure"):
             self._step.overtaken()
-        return super().hear(link, message, answers=answers)
+        return super().hear(link, message, phase, answers=answers)
 
     def welcomed(self, link: Link) -> None:
         self._step.greeted(link)
@@ -498,23 +480,22 @@ class _EndingInRounds(Ending):
     def left(self, peer: str) -> None:
         self._step.trained((peer,))
 
-    def _keep(self, arrival: Arrival) -> None:
+    def _keep(self, arrival: Arrival, round: int) -> None:
+        del round
         self._step.keep(arrival)
-        if self._peer.phase() is Phase.CONCLUDING:
-            self._advance_step()
 
     def let_go(self, reason: str) -> None:
         self._step.discard("finished")
         super().let_go(reason)
 
-    def validate(self) -> None:
+    def validate(self, phase: Phase) -> None:
         self._step.validate()
-        is_concluding = self._peer.phase() is Phase.CONCLUDING
-        assert is_concluding or not self.is_judging, "judging in wrong phase"
+        assert phase is Phase.CONCLUDING or not self.is_judging, "judging in wrong phase"
 
 
-def ending_of(peer: Peer, trade: Strategy, pace: Pace) -> Ending:
+def ending_of(trade: Strategy, pace: Pace, rows: Rows, watch: PushWatch | None) -> Ending:
     """Returns the ending that the settings ask for. It shares the links of the peer's `trade`."""
     if trade.settings.last_step is None:
-        return Ending(peer, trade, pace)
-    return (_MeanEnding if trade.settings.has_last_mean else _EndingInRounds)(peer, trade, pace)
+        return Ending(trade, pace, rows, watch)
+    kind = _MeanEnding if trade.settings.has_last_mean else _EndingInRounds
+    return kind(trade, pace, rows, watch)

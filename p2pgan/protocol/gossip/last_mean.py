@@ -8,13 +8,12 @@ sum of their weights. The root thus gets the mean of all, and the same bytes tra
 A node that loses its parent begins a higher tree. Weight that it has handed on stays where it is,
 unless that neighbor is gone. A node ends when it has the mean and its neighbors have the same.
 
-`shared_work.py` says how much each node counts. With the guard, a node neither joins the tree of a
-neighbor that is out of line nor merges its networks, and it checks the mean before it takes it.
-It still sends such a neighbor the mean.
+`contacts.py` says which neighbors a node talks to, and `shared_work.py` how much each node counts.
+With the guard, a node neither joins the tree of a neighbor that is out of line nor merges its
+networks, and it checks the mean before it takes it. It still sends such a neighbor the mean.
 """
 
 import math
-import zlib
 from collections.abc import Collection, Mapping
 from typing import Final
 
@@ -23,6 +22,7 @@ from msgspec.structs import asdict, replace
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip import shared_work as _shares
+from p2pgan.protocol.gossip.contacts import Contacts, precedence
 from p2pgan.protocol.gossip.shared_work import ROUND
 from p2pgan.protocol.instructions import GuardedJudge, GuardedMix, Mix, Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
@@ -45,11 +45,6 @@ _REFUSALS_MAX: Final = 3
 
 _NEGLIGIBLE: Final = 0.003
 """Networks that count less against the root's are not sent, since all would wait for them."""
-
-
-def precedence(node: str) -> tuple[int, str]:
-    """Orders equal nodes as roots. It is a hash, since they often finish in the order of ids."""
-    return zlib.crc32(node.encode()), node
 
 
 def rounds_to_mean(nodes: float, neighbors: int) -> float:
@@ -79,6 +74,7 @@ class LastMean:
     ) -> None:
         self._core, self.settings = core, settings
         self._neighborhood, self._exchanges = neighborhood, exchanges
+        self._contacts = Contacts(core, neighborhood)
         self._own = self._told = Branch(clock=0, state="training", root=core.us.node)
         self._branches: dict[str, Branch] = {}
         self._heard_s: dict[str, float] = {}
@@ -136,6 +132,7 @@ class LastMean:
         if peer not in self._branches or branch.clock > self._branches[peer].clock:
             self._branches[peer] = branch
         self._heard_s[peer] = self._core.now
+        self._contacts.hear(peer, branch.reach)
         if branch.asks and answers and peer in self._neighborhood.ready():
             self._tell(peer)
 
@@ -217,6 +214,8 @@ class LastMean:
             apart = self._apart(self.judging.number)
             self._core.emit(GuardedJudge(arrival=self.judging, apart=apart))
             return None
+        if self._contacts.widen(self._present()):
+            self._asked_s = -math.inf
         peers = {peer: self._branches.get(peer) for peer in self._present()}
         if self.held is None:
             peers = {peer: one for peer, one in peers.items() if not self._is_minority(one)}
@@ -247,11 +246,11 @@ class LastMean:
     def _present(self) -> list[str]:
         """Returns the connected neighbors that answer, and with which networks are exchanged."""
         since_s, present = self._core.now - self.settings.silence_s - self._transfer_s, []
-        for peer in self._neighborhood.ready():
+        for peer in self._contacts.ready():
             if peer in self._left_out:
                 continue
             branch = self._branches.get(peer)
-            heard_s = max(self._heard_s.get(peer, 0.0), self._began_s)
+            heard_s = max(self._heard_s.get(peer, 0.0), self._began_s, self._contacts.since_s(peer))
             is_silent = heard_s < since_s and not self._exchanges.is_moving(peer)
             is_late = branch is not None and branch.state == "training" and not self.settings.wait_s
             if not (is_silent or is_late) and self._refusals.get(peer, 0) < _REFUSALS_MAX:
@@ -376,7 +375,7 @@ class LastMean:
         if (
             self._core.now < self._held_s + self.settings.silence_s
         ):  # those left out get the mean too
-            ready = self._left_out.intersection(self._neighborhood.ready())
+            ready = self._left_out.intersection(self._contacts.ready())
             behind = [peer for peer in sorted(ready) if _mean_of(self._branches.get(peer)) < own]
             peers = {**peers, **{peer: self._branches.get(peer) for peer in behind}}
         for peer, branch in peers.items():
@@ -401,12 +400,12 @@ class LastMean:
         now, is_changed = self._core.now, self._own != self._told
         is_due = now >= self._asked_s + _ASK_S
         if is_changed or is_due:
-            for peer in self._neighborhood.ready():
+            for peer in self._contacts.ready():
                 self._tell(peer, asks=is_due or peer not in self._branches)
         self._told, self._asked_s = self._own, now if is_due else self._asked_s
 
     def _tell(self, peer: str, *, asks: bool = False) -> None:
-        message = replace(self._own, clock=self._core.tick(), asks=asks)
+        message = replace(self._own, clock=self._core.tick(), asks=asks, reach=self._contacts.reach)
         if message.state != "training":
             message = replace(message, own_progress=self._record.progress)
         self._core.emit(Send(peer=peer, message=message))
@@ -456,7 +455,8 @@ class LastMean:
         return ""
 
     def _confirms(self, peer: str) -> bool:
-        return _mean_of(self._branches.get(peer)) == _mean_of(self._own)
+        is_alike = _mean_of(self._branches.get(peer)) == _mean_of(self._own)
+        return is_alike or self._contacts.is_left_to_hubs(peer)
 
     def record(self) -> None:
         """Logs which mean the node holds, and the neighbors that have not confirmed it."""

@@ -6,7 +6,7 @@ checkpoint may interrupt a round, which then continues. A newcomer first fetches
 networks.
 
 `phases.TRANSITIONS` is its transition table. The peer has two main parts: its exchange, which is a
-`Strategy`, and its `Ending`, which leads it from the end of its training to the group's result.
+`Strategy`, and its `Ending`, which names each step from the end of its training to the result.
 """
 
 import math
@@ -19,7 +19,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import PeerState, decoded
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip.ending import Peer, ending_of
+from p2pgan.protocol.gossip.ending import Stand, Step, ending_of
 from p2pgan.protocol.gossip.fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pace import Pace, TimeNews
@@ -37,6 +37,9 @@ from p2pgan.protocol.vectors.exchanges import KEPT, Outgoing
 from p2pgan.record import schema
 
 _OVERTIME_TIMER: Final = "overtime"
+
+_ENDING: Final = (Phase.SETTLING, Phase.CONCLUDING, Phase.CONFIRMING)
+"""The phases in which the ending names the next step."""
 
 STRATEGIES: Final[Mapping[str, Callable[..., Strategy]]] = {
     "push": Push,
@@ -91,18 +94,7 @@ class PeerMachine(Machine):
         """The training of the current round so far."""
         self._trained_at_s = 0.0
         self._mixing: do.Mix | None = None
-        peer = Peer(
-            phase=lambda: self.phase,
-            next_round=self._next_round,
-            iterations=lambda: self._iterations,
-            members=self.members,
-            is_stopping=lambda: bool(self._reason),
-            is_mixing=lambda: self._mixing is not None,
-            mix=self._mix,
-            go=self._go,
-            watch=self._watch,
-        )
-        self._ending = ending_of(peer, self._trade, self._pace)
+        self._ending = ending_of(self._trade, self._pace, self.members, self._watch)
         if settings.state:
             self._restore(decoded(settings.state, PeerState))
         self._ending.tell_stage(is_trained=bool(settings.state) and self._is_finished())
@@ -147,15 +139,17 @@ class PeerMachine(Machine):
             if self.phase is Phase.TRAINING and self._asked > 1:  # an iteration cannot be cut
                 self._cut()
         elif self.phase is not Phase.CLOSED:
-            self._ending.fired(name)
+            self._ending.fired(name, self.phase)
             self._trade.fired(name)
             self._mix_if_swapped()
+            self._conclude()
 
     def _go_on(self) -> None:
         if self.phase is Phase.GATHERING:
             self._begin_if_settled()
         self._mix_if_swapped()
-        self._ending.go_on_soon()
+        if not self._ending.defers_news(self.phase):
+            self._conclude()
 
     def _begin_if_settled(self) -> None:
         self._ending.look_for_result()
@@ -206,7 +200,7 @@ class PeerMachine(Machine):
         elif self.phase is Phase.PAUSED:
             self._save(Cause.HALTED)
         else:
-            self._ending.halt()
+            self._conclude()
 
     # -- the time limit ----------------------------------------------------------------------------
 
@@ -260,7 +254,8 @@ class PeerMachine(Machine):
         return self._wants_pause
 
     def _waits_for(self) -> list[str]:
-        return self._trade.waits_for() if self.phase is Phase.SWAPPING else self._ending.waits_for()
+        is_swapping = self.phase is Phase.SWAPPING
+        return self._trade.waits_for() if is_swapping else self._ending.waits_for(self.phase)
 
     def _scores(self) -> ScoreStatistics | None:
         return self._last_scores
@@ -285,6 +280,7 @@ class PeerMachine(Machine):
                 self._scoring_done(event)
             case _:
                 raise self._impossible(event)
+        self._conclude()
 
     def _train(self, cause: Cause) -> None:
         """Trains the rest of the round, unless scores or a pause are requested."""
@@ -402,7 +398,7 @@ class PeerMachine(Machine):
         if result and result.number > self._iterations and not self._pace.limit.is_set:
             rounds, self._iterations = self._pace.joined_at(self._round, result.number)
             self._round = max(self._round, rounds)
-        self._ending.adopted()
+        self._go(self._ending.adopted(self._stand()))
 
     def _mix_in_round(self, mix: do.Mix | None) -> None:
         """Starts a merge during the training, through any guard and any mixer of the user's."""
@@ -489,8 +485,9 @@ class PeerMachine(Machine):
 
     def _kept(self) -> None:
         if self._ending.begin_vote(None if self._saves.problem else self._saves.fingerprint):
-            return
-        if self._ending.SAVES_FIRST and self._is_finished():
+            self._enter(Cause.LAST_STEP)
+            self._conclude()
+        elif self._ending.SAVES_FIRST and self._is_finished():
             self._score()
         else:
             self._train(Cause.KEPT)
@@ -513,21 +510,36 @@ class PeerMachine(Machine):
         elif self._ends_early() and not is_final:
             self._end_training()
         elif self._is_finished():
-            self._ending.scored(self._core.now - self._started_s)
+            self._go(self._ending.scored(self._core.now - self._started_s))
         else:
             self._keep_or_train(Cause.SCORED)
 
-    def _go(self, cause: Cause) -> None:
-        if cause is Cause.SCORE_DUE:
-            self._score()
-        elif cause is Cause.KEEP_DUE:
-            self._keep()
-        elif cause is Cause.FINISHED:
-            self._finish()
-        elif cause is Cause.HALTED:
-            self._save(cause)
-        else:
-            self._enter(cause)
+    def _stand(self) -> Stand:
+        is_stopping, is_mixing = bool(self._reason), self._mixing is not None
+        return Stand(self.phase, self._next_round(), self._iterations, is_stopping, is_mixing)
+
+    def _conclude(self) -> None:
+        """Takes the steps of the ending that have become possible."""
+        while self.phase in _ENDING and (step := self._ending.next_step(self._stand())):
+            self._go(step)
+
+    def _go(self, step: Step) -> None:
+        match step:
+            case do.Mix():
+                self._mix(step)
+            case do.Adopt():
+                self._enter(Cause.CHOSEN)
+                self._core.emit(step)
+            case Cause.SCORE_DUE:
+                self._score()
+            case Cause.KEEP_DUE:
+                self._keep()
+            case Cause.FINISHED:
+                self._finish()
+            case Cause.HALTED:
+                self._save(step)
+            case _:
+                self._enter(step)
 
     def _finish(self) -> None:
         if failure := self._ending.failure:
@@ -610,7 +622,7 @@ class PeerMachine(Machine):
         if isinstance(message, Standing) and isinstance(self._trade, FreshPairs):
             return self._trade.told(link.peer, message)
         answers = not (self.phase is Phase.PAUSED or self._is_degraded)
-        return self._ending.hear(link, message, answers=answers)
+        return self._ending.hear(link, message, self.phase, answers=answers)
 
     def _called(self, link: Link) -> None:
         self._time.tell([link])
@@ -636,7 +648,8 @@ class PeerMachine(Machine):
 
     def _spoiled(self, link: Link, reason: str) -> None:
         self._trade.failed_gate(link.peer, reason)
-        self._ending.failed_gate(link.peer, reason)
+        if self.phase is Phase.CONCLUDING:
+            self._ending.failed_gate(link.peer, reason)
         if self._watch:
             self._watch.failed_gate(link.peer, reason, self._next_round())
 
@@ -646,7 +659,7 @@ class PeerMachine(Machine):
             is_due = self.phase is Phase.GATHERING and not self._reason
             return self._gifts.unwanted(arrival) if is_due else "not_asked"
         if arrival.purpose in self._ending.purposes:
-            return self._ending.unwanted(arrival)
+            return self._ending.unwanted(arrival, self.phase)
         if self._settings.pairing is not None and arrival.purpose == "mix":
             return self._trade.unwanted(arrival)
         if arrival.purpose not in KEPT:
@@ -671,7 +684,9 @@ class PeerMachine(Machine):
             self._enter(Cause.GIVEN)
             self._gifts.take(arrival)
         elif arrival.purpose in self._ending.purposes:
-            self._ending.take(arrival)
+            self._ending.take(arrival, self._next_round())
+            if arrival.purpose == "result":  # it is loaded before a second one can arrive
+                self._conclude()
         else:
             self._trade.keep(arrival)
 
@@ -687,4 +702,4 @@ class PeerMachine(Machine):
         assert self._mixing is None or mixes, "arrivals are held without mixing"
         assert self.phase is not Phase.PAUSED or self._wants_pause, "paused without a request"
         self._trade.validate()
-        self._ending.validate()
+        self._ending.validate(self.phase)

@@ -198,7 +198,7 @@ def test_a_node_without_a_vote_fetches_the_result_once_with_its_list_of_missing_
     assert node.word().source == "C", "it keeps a source that is as good"
     assert [node.votes.unwanted(one) for one in (arrival_from("B"), came)] == ["not_asked", ""]
     node.votes.take(came)
-    assert (node.told(do.Adopt), node.votes.held_bytes()) == ([do.Adopt(arrival=came)], 12)
+    assert (node.votes.arrival, node.votes.held_bytes()) == (came, 12)
     assert node.votes.unwanted(came) == "not_asked"
     node.votes.adopted(round=9)
     (mixed,) = node.logged("vector_mixed")
