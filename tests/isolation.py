@@ -18,7 +18,6 @@ import torch
 from p2pgan.data import memory
 from p2pgan.gan.losses import OWN_LOSSES
 from p2pgan.gan.model import OWN_MODELS
-from p2pgan.gan.scoring import hub
 from p2pgan.images.reading import tree
 from p2pgan.mixing.algorithms import OWN_ALGORITHMS
 from p2pgan.mixing.robust import OWN_RULES
@@ -28,7 +27,6 @@ from tests.ports import RESERVED
 TABLES = (
     os.environ,
     loading._sources,
-    hub._silent_at_s,
     memory._held,
     tree._KNOWN_MASKS,
     OWN_ALGORITHMS._values,

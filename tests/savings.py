@@ -10,24 +10,22 @@ from functools import cache
 import typer.main
 import typer.testing
 
-from p2pgan.gan.scoring import dino, efficientnet, resnet
+from p2pgan.gan.scoring import hub
 from p2pgan.request import briefing
 from p2pgan.views.report import page
 
-_check_weights = resnet._check
-_PINNED = {resnet.WEIGHTS.sha256, dino.WEIGHTS.sha256, efficientnet.WEIGHTS.sha256}
+_sha256 = hub._sha256
 
 
 @cache
-def _check_version(path, sha256, changed_at):
-    _check_weights(path, sha256)
+def _sha256_of_version(path, changed_at):
+    return _sha256(path)
 
 
-def check_weights_once(path, sha256):
+def hash_weights_once(path):
     """The pretrained weights have 156 MB, and are hashed again only if their file has changed."""
-    if sha256 in _PINNED and path.is_file():
-        return _check_version(path, sha256, path.stat().st_ctime_ns)
-    return _check_weights(path, sha256)
+    status = path.stat()
+    return _sha256_of_version(path, status.st_ctime_ns) if status.st_size > 2**20 else _sha256(path)
 
 
 def skip_sync(descriptor):
@@ -35,7 +33,7 @@ def skip_sync(descriptor):
     os.fstat(descriptor)
 
 
-resnet._check = check_weights_once
+hub._sha256 = hash_weights_once
 os.fsync = skip_sync
 page._template = cache(page._template)
 briefing._TRIAL_S = 0.02  # a command times its training for a moment only

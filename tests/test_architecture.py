@@ -282,7 +282,7 @@ def nothing_is_unpickled_or_evaluated(source):
 def environment_is_for_the_command_line(source):
     # These read `P2PGAN_DATA_DIR`, `P2PGAN_WEIGHTS_DIR` and Slurm's variables.
     others = ("paths.py", "comparison/cluster/engines.py", "comparison/cluster/job.py")
-    others += ("gan/scoring/resnet.py", "gan/scoring/hub.py")
+    others += ("gan/scoring/hub.py",)
     # This one reads no variable, but hands them all on to a node's process.
     may_read = source.part == "cli" or source.inside.startswith((*others, "daemon/up/children.py"))
     for name, line in source.names:

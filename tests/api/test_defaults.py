@@ -8,7 +8,7 @@ from p2pgan.comparison.grid import names, recipe
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.errors import ConfigError
-from p2pgan.gan.scoring.resnet import FOLDER_VARIABLE
+from p2pgan.gan.scoring.hub import FOLDER_VARIABLE
 from p2pgan.request.planning import Request, choose_settings
 from p2pgan.request.sources import Sources
 from tests.sites import write_shaded

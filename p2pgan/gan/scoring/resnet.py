@@ -8,10 +8,7 @@ covariance of so few, whereas with all 256 the FID's sampling error hides real d
 Shape letters: B batch, C channels, H height, W width, M maps, F features.
 """
 
-import hashlib
-import os
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
@@ -21,84 +18,12 @@ from safetensors import SafetensorError, safe_open
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.errors import CheckpointError, ConfigError
-from p2pgan.gan.scoring.hub import UnavailableError, cached
-
-# --------------------------------------------------------------------------------------------------
-# Pretrained weights, which are downloaded once from a model hub and verified by their hash.
-#
-# They are kept in the hub client's cache, so its variables apply: `HF_HOME` names another folder,
-# and `HF_HUB_OFFLINE=1` disables network access. A machine without access to the hub reads them
-# from the folder that `P2PGAN_WEIGHTS_DIR` names.
-
-FOLDER_VARIABLE = "P2PGAN_WEIGHTS_DIR"
+from p2pgan.errors import CheckpointError
+from p2pgan.gan.scoring.hub import HubFile as HubFile
+from p2pgan.gan.scoring.hub import fetched as fetched
 
 INSTEAD = "or set `score.scorer=random`, which needs no download"
 """The hint for a machine without the weights."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class HubFile:
-    """A file on the model hub, pinned to a revision and a hash."""
-
-    repository: str
-    """`OWNER/NAME` at huggingface.co."""
-    name: str
-    revision: str
-    """Commit of the repository."""
-    sha256: str
-
-
-def fetched(file: HubFile, scorer: str) -> Path:
-    """Returns the local path of a Hugging Face Hub file, downloading it if needed.
-
-    `scorer` is the name of the network that needs the file, for error messages.
-
-    Raises:
-        ConfigError: if the file is in neither the user's folder, nor the cache, nor the hub.
-        CheckpointError: if the file's hash differs from the pinned one.
-    """
-    folder = os.environ.get(FOLDER_VARIABLE, "").strip()
-    path = Path(folder, file.repository, file.name).expanduser()
-    try:
-        if not folder:
-            path = cached(file.repository, file.name, file.revision, file.sha256)
-        elif not os.path.exists(path):
-            raise UnavailableError(f"there is no file {path}")
-    except UnavailableError as error:
-        command = f"hf download {file.repository} {file.name} --revision {file.revision}"
-        raise ConfigError(
-            message=f"cannot get the pretrained weights {file.repository}: {error}",
-            at=f"`{scorer}`",
-            hint=error.remedy
-            or f"run `{command} --local-dir FOLDER/{file.repository}` on a machine with internet "
-            f"access, and set `{FOLDER_VARIABLE}=FOLDER` here",
-        ) from None
-    _check(path, file.sha256)
-    return path
-
-
-def _check(path: Path, sha256: str) -> None:
-    try:
-        with path.open("rb") as opened:
-            actual = hashlib.file_digest(opened, "sha256").hexdigest()
-    except OSError as error:
-        actual = error.strerror or str(error)
-    if actual != sha256:
-        raise CheckpointError(
-            message="the pretrained weights file failed its SHA-256 check: "
-            + (
-                f"`{actual[:12]}…` is not `{sha256[:12]}…`"
-                if len(actual) == len(sha256)
-                else actual
-            ),
-            at=str(path.resolve()),  # the hub's cache would link the damaged file again
-            hint="the file is damaged; delete it and download it again",
-        )
-
-
-# --------------------------------------------------------------------------------------------------
-# The network.
 
 WEIGHTS = HubFile(
     repository="timm/resnet18.a1_in1k",
