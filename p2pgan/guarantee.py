@@ -21,6 +21,7 @@ from p2pgan.gan.privacy import Spending
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunStarted
+from p2pgan.text.reading import read_json
 
 Unit = Literal["image", "file", "patient"]
 
@@ -128,15 +129,7 @@ def stored(folder: Path) -> Guarantee | None:
     Raises:
         CheckpointError: if it cannot be read.
     """
-    path = folder / NAME
-    try:
-        return msgspec.json.decode(path.read_bytes(), type=Guarantee) if is_file(path) else None
-    except (OSError, msgspec.DecodeError) as error:
-        raise CheckpointError(
-            message=f"cannot read the record of the privacy guarantee: {error}",
-            at=str(path),
-            hint="restore the file from a backup, or start a new run in another directory",
-        ) from None
+    return read_json(folder / NAME, Guarantee, CheckpointError)
 
 
 def in_directory(directory: RunDirectory) -> Guarantee | None:
@@ -151,14 +144,7 @@ def read_ledger(path: Path) -> list[Spending]:
     Raises:
         CheckpointError: if it cannot be read.
     """
-    try:
-        return msgspec.json.decode(path.read_bytes(), type=list[Spending]) if is_file(path) else []
-    except (OSError, msgspec.DecodeError) as error:
-        raise CheckpointError(
-            message=f"cannot read the file that records the node's spent privacy budget: {error}",
-            at=str(path),
-            hint="restore the file from a backup, or start a new run in another directory",
-        ) from None
+    return read_json(path, list[Spending], CheckpointError) or []
 
 
 def has_open_start(log: Path) -> bool:

@@ -23,6 +23,7 @@ from types import ModuleType
 from typing import Final, NamedTuple
 
 from p2pgan.errors import ConfigError, P2PGanError, nearest
+from p2pgan.text.reading import read_bytes
 
 OWN: Final = "own"
 
@@ -199,14 +200,10 @@ def _from_file(where: str, at: str) -> ModuleType:
     """
     path = Path(where).expanduser().absolute()
     try:
-        content = path.read_bytes()
-    except OSError as error:
+        content = read_bytes(path, ConfigError)
+    except ConfigError as error:
         beside = [other.name for other in path.parent.glob("*.py") if other != path]
-        raise ConfigError(
-            message=f"cannot read the Python file: {error.strerror or error}",
-            at=f"{at} {where}",
-            hint=nearest(path.name, beside),
-        ) from None
+        raise error.changed(at=f"{at} {where}", hint=nearest(path.name, beside)) from None
     name = f"_p2pgan_user_{hashlib.blake2b(bytes(path) + content, digest_size=8).hexdigest()}"
     if name not in sys.modules:
         spec = importlib.util.spec_from_file_location(name, path)

@@ -17,8 +17,9 @@ from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import IF_SET, LOCAL, Table, declared
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.stored.settings import GONE, current
-from p2pgan.text.decoding import decode, syntax_hint
+from p2pgan.text.decoding import syntax_hint
 from p2pgan.text.notes import note
+from p2pgan.text.reading import limited_depth, read_text, shallow
 from p2pgan.text.table import GROUPED, ambiguous, readings
 from p2pgan.user_code import OWN, identity, is_own
 
@@ -262,12 +263,7 @@ def read_tables(path: Path) -> dict[str, Any]:
     Raises:
         ConfigError: if the file cannot be read or is not TOML.
     """
-    try:
-        return tables_of(decode(path.read_bytes(), str(path), ConfigError), str(path))
-    except OSError as error:
-        raise ConfigError(
-            message=f"cannot read the TOML file: {error.strerror or error}", at=str(path)
-        ) from None
+    return tables_of(read_text(path, ConfigError), str(path))
 
 
 def tables_of(text: str, at: str) -> dict[str, Any]:
@@ -277,7 +273,8 @@ def tables_of(text: str, at: str) -> dict[str, Any]:
         ConfigError: if it is not TOML, or has `1.000` for a whole number.
     """
     try:
-        tables = tomllib.loads(text)
+        with limited_depth(at, ConfigError):
+            tables = shallow(tomllib.loads(text))
     except ValueError as error:  # a syntax error, or a number with thousands of digits
         match = re.search(r"at line ([0-9]+)", str(error))
         line = text.split("\n")[int(match[1]) - 1 if match else -1].strip()[:80]
@@ -345,8 +342,8 @@ def canonical(key: str, value: Any) -> Any:
 def toml_value(text: str) -> Any:
     """Parses the text as a TOML value, or returns it unchanged if it is not valid TOML."""
     try:
-        return tomllib.loads(f"value = {text}")["value"]
-    except ValueError:
+        return shallow(tomllib.loads(f"value = {text}"))["value"]
+    except ValueError, RecursionError:
         return text
 
 

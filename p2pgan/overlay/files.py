@@ -1,9 +1,7 @@
 """Reads and writes overlay files by suffix, and finds those that ship with p2pgan."""
 
-import gzip
 import os
 import re
-import zlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -14,11 +12,10 @@ from p2pgan.files import write_atomic
 from p2pgan.overlay.formats import edgelist, markup, nodelink
 from p2pgan.overlay.graph import NUMERIC, Overlay, RawEdge, RawGraph, assemble, composed
 from p2pgan.overlay.properties import without_parallel_links
-from p2pgan.text.decoding import decode
-from p2pgan.text.table import Notation
+from p2pgan.text.reading import BYTES_MAX, limited_depth, read_text
+from p2pgan.text.table import number_in
 
-FILE_BYTES_MAX = 64 * 1024 * 1024
-"""Maximum size of an overlay file. A complete overlay of 1,000 nodes takes about 20 MB."""
+FILE_BYTES_MAX = BYTES_MAX
 
 
 @dataclass(frozen=True)
@@ -72,10 +69,11 @@ def read(path: str | os.PathLike[str], *, undirected: bool = False) -> Overlay:
     path = Path(path)
     plain = path.with_suffix("") if path.suffix.lower() == ".gz" else path
     parse = _parser(plain.suffix.lower(), str(path))
-    text = decode(_bytes(path), str(path), OverlayError)
+    text = read_text(path, OverlayError)
     head = text.lstrip()[:4096]
     found = (one for start, one in _BEGINNINGS.items() if re.match(start, head, re.DOTALL))
-    parts = next(found, parse)(text, str(path))
+    with limited_depth(path, OverlayError):
+        parts = next(found, parse)(text, str(path))
     if undirected:
         parts = replace(parts, directed=False)
     return _overlay(parts if _is_of_run(path) else _normalised(parts), plain.stem, str(path))
@@ -121,7 +119,7 @@ def _with_numbers(edge: RawEdge) -> RawEdge:
         name: number
         for name, text in edge.attributes.items()
         if name in NUMERIC and isinstance(text, str)
-        if (number := Notation((), " ").number(text.strip(), edge.at, OverlayError)) is not None
+        if (number := number_in(text.strip(), edge.at, OverlayError)) is not None
     }
     return replace(edge, attributes={**edge.attributes, **numbers}) if numbers else edge
 
@@ -193,29 +191,6 @@ def format_of(path: Path) -> str:
     if suffix not in _NAMES:
         raise unknown_name(OverlayError, "an overlay file suffix", suffix, _NAMES, str(path))
     return _NAMES[suffix]
-
-
-def _bytes(path: Path) -> bytes:
-    try:
-        size = path.stat().st_size
-        data = path.read_bytes() if size <= FILE_BYTES_MAX else b""
-        if data.startswith(b"\x1f\x8b"):
-            with gzip.open(path) as file:
-                data = file.read(FILE_BYTES_MAX + 1)
-    except (EOFError, zlib.error) as error:
-        raise OverlayError(message=f"the gzip file is damaged: {error}", at=str(path)) from None
-    except OSError as error:
-        reason = error.strerror or str(error)
-        raise OverlayError(
-            message=f"cannot read the overlay file: {reason}", at=str(path)
-        ) from None
-    if max(size, len(data)) > FILE_BYTES_MAX:
-        raise OverlayError(
-            expected=f"an overlay file of at most {FILE_BYTES_MAX} bytes",
-            got="more than that after decompression" if data else f"{size} bytes",
-            at=str(path),
-        )
-    return data
 
 
 def _overlay(parts: RawGraph, name: str, at: str) -> Overlay:

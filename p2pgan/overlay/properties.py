@@ -23,7 +23,7 @@ import networkx as nx
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Attributes, Overlay, RawEdge, RawGraph, json_text
 from p2pgan.text.notes import note
-from p2pgan.text.table import Notation
+from p2pgan.text.table import number_in
 
 Ends = tuple[str, str]
 
@@ -275,7 +275,7 @@ def _number(
     expected, holds = _RANGES[name]
     number = value
     if isinstance(value, str):
-        number = Notation((), " ").number(value.strip(), f"{at}: `{key}`", OverlayError)
+        number = number_in(value.strip(), f"{at}: `{key}`", OverlayError)
     is_whole = type(number) is int and number <= sys.float_info.max
     if not ((is_whole or isinstance(number, float)) and holds(number / divisor)):
         expected = "from 0 to 100" if (name, divisor) == ("loss", 100) else expected

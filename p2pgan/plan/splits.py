@@ -18,6 +18,7 @@ from p2pgan.errors import RecordError
 from p2pgan.files import is_file, made_whole, private
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.text.reading import read_json
 
 NAME: Final = "split.json"
 FORMAT: Final = 1
@@ -95,20 +96,15 @@ def forget_split(directory: RunDirectory, node: str) -> None:
 
 
 def _sites(path: Path) -> list[_Site]:
-    if not is_file(path):
-        return []
     try:
-        content = path.read_bytes()
-        if msgspec.json.decode(content, type=_Version).format > FORMAT:
-            message = "a newer version of p2pgan wrote this record of the test images"
-            raise RecordError(message=message, at=str(path), hint="upgrade p2pgan")
-        return msgspec.json.decode(content, type=_File).sites
-    except (OSError, msgspec.DecodeError) as error:
-        raise RecordError(
-            message=f"cannot read the record of the test images: {error}",
-            at=str(path),
-            hint="restore the file from a backup, or delete it to go on with an unknown test split",
-        ) from None
+        version = read_json(path, _Version, RecordError)
+        if version is None or version.format <= FORMAT:
+            return (read_json(path, _File, RecordError) or _File(FORMAT, [])).sites
+    except RecordError as error:
+        hint = "restore the file from a backup, or delete it to go on with an unknown test split"
+        raise error.changed(hint=hint) from None
+    message = "a newer version of p2pgan wrote this record of the test images"
+    raise RecordError(message=message, at=str(path), hint="upgrade p2pgan")
 
 
 def _write(path: Path, sites: Sequence[_Site]) -> None:

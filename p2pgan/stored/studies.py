@@ -20,6 +20,7 @@ import msgspec
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.errors import RecordError
+from p2pgan.text.reading import read_bytes
 
 RECORD: Final = "study"
 """The folder of the signed record."""
@@ -230,11 +231,7 @@ def _void(entries: dict[str, _Entry], signers: dict[str, bytes], founder: bytes)
 
 
 def _read[Content](path: Path, kind: type[Content]) -> Content:
-    try:
-        return _decoded(path.read_bytes(), kind, path)
-    except OSError as error:
-        message = f"cannot read this file of the study: {error.strerror}"
-        raise RecordError(message=message, at=str(path)) from None
+    return _decoded(read_bytes(path, RecordError), kind, path)
 
 
 def _decoded[Content](data: bytes, kind: type[Content], path: Path) -> Content:
@@ -242,6 +239,6 @@ def _decoded[Content](data: bytes, kind: type[Content], path: Path) -> Content:
         if path.suffix == ".json":
             return msgspec.json.decode(data, type=kind)
         return msgspec.msgpack.decode(data, type=kind)
-    except (ValueError, msgspec.DecodeError) as error:
+    except (ValueError, RecursionError) as error:
         message = f"this file of the study is damaged: {error}"
         raise RecordError(message=message, at=str(path)) from None

@@ -1,4 +1,4 @@
-"""Parses text tables: rows and cells by any separator, and numbers in regional notations."""
+"""Splits text tables into rows and cells, and reads their numbers."""
 
 import csv
 import re
@@ -12,40 +12,21 @@ from p2pgan.errors import P2PGanError
 GROUPED: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}([.,'\u2019\s][0-9]{3})+")
 """Matches an integer with thousands separators, which may also be a decimal such as `1.000`."""
 
-_FORMS: Final = {
-    mark: re.compile(
-        rf"(?=[+-]?[{mark}]?[0-9])"
-        rf"(?P<whole>[+-]?([0-9]*|[1-9][0-9]{{0,2}}([{other}'\u2019 ][0-9]{{3}})+))"
-        rf"(?P<rest>([{mark}][0-9]*)?([eE][+-]?[0-9]+)?)"
-    )
-    for mark, other in (".,", ",.")
-}
-_SIGNS: Final = str.maketrans("\u2212\uff0e\uff0c", "-.,")
-_LENGTH_MAX: Final = 100
+_NUMBER: Final = re.compile(r"[+-]?([0-9]{1,50}([.,][0-9]*)?|[.,][0-9]+)([eE][+-]?[0-9]+)?")
 
 
 def readings(text: str) -> dict[str, float]:
-    """Parses a number twice: with `.` and with `,` as the decimal mark.
+    """Returns what a text may mean as a number, by the decimal mark under which it does.
 
-    Returns the value for each mark under which the text is valid. For example, `1,234` gives `{".":
-    1234, ",": 1.234}`, and text that is not a number gives `{}`.
+    For example, `1,234` gives `{".": 1234, ",": 1.234}`, and a word gives `{}`.
     """
-    if len(text) > _LENGTH_MAX:
-        return {}
-    if text.isdecimal():
-        return dict.fromkeys(_FORMS, int(text))
-    if not text.isascii():
-        text = "".join(map(_ascii, text))
     values: dict[str, float] = {}
-    for mark, form in _FORMS.items():
-        if parts := form.fullmatch(text):
-            plain = re.sub(r"[^-0-9]", "", parts["whole"]) + parts["rest"].replace(",", ".")
-            values[mark] = float(plain) if parts["rest"] else int(plain)
+    if GROUPED.fullmatch(text[:50]):
+        values = {mark: int(re.sub(r"[^-0-9]", "", text[:50])) for mark in ".," if mark not in text}
+    if _NUMBER.fullmatch(text):
+        value = int(text) if text.lstrip("+-").isdecimal() else float(text.replace(",", "."))
+        values |= {mark: value for mark, other in (".,", ",.") if other not in text}
     return values
-
-
-def _ascii(sign: str) -> str:
-    return " " if sign.isspace() else str(unicodedata.decimal(sign, sign)).translate(_SIGNS)
 
 
 def ambiguous(error: type[P2PGanError], text: str, at: str) -> P2PGanError:
@@ -59,58 +40,36 @@ def ambiguous(error: type[P2PGanError], text: str, at: str) -> P2PGanError:
     )
 
 
-class Notation:
-    """Parses the numbers of a table, inferring whether its decimal mark is `.` or `,`.
+def number_in(cell: str, at: str, error: type[P2PGanError], separator: str = ",") -> float | None:
+    """Returns the number in a cell, with a decimal point or comma, or `None` for other text.
 
-    Args:
-        cells: the table's values. Those that can be read in only one way reveal the mark.
-        separator: the column separator. If no cell reveals the mark, it is taken to be `.`, except
-            in semicolon-separated tables, where `.` often separates thousands.
+    Raises:
+        error: if it may have a thousands separator. A point may be one if semicolons separate the
+            table's columns.
     """
+    values = readings(cell)
+    if len({*values.values()}) > 1 and ("," in cell or separator == ";"):
+        raise ambiguous(error, cell, at)
+    return values.get(".", values.get(","))
 
+
+class Notation:
     def __init__(self, cells: Iterable[str], separator: str) -> None:
-        self._marks = {
-            mark for cell in {*cells} if len(values := readings(cell)) == 1 for mark in values
-        }
         self._separator = separator
 
     def number(self, text: str, at: str, error: type[P2PGanError]) -> float | None:
-        """Returns the numeric value of a cell, or `None` if it is not a number.
-
-        Raises:
-            error: if the cell is ambiguous and the table does not reveal its decimal mark.
-        """
-        values = readings(text)
-        if len({*values.values()}) < 2:
-            return next(iter(values.values()), None)
-        if len(self._marks) == 1:
-            return values[min(self._marks)]
-        if not self._marks and "." in text and self._separator != ";":
-            return values["."]
-        raise ambiguous(error, text, at)
+        return number_in(text, at, error, self._separator)
 
 
 _FAILED: Final = r"N/A|NV$|(REF|VALUE|NAME|NUM|DIV/0|BEZUG|WERT)[!?]|(NV|[A-Z/0]+[!?])[\t,;|]"
 _COMMENT: Final = re.compile(rf'\s*(#(?!{_FAILED})|%|//|```|"# )')
 """The start of a comment or a code fence; `#N/A` and `#REF!` are cells of a spreadsheet."""
 
-_QUOTED: Final = re.compile(
-    r"""(?<![^\s,;|])("[^"]*"|'[^']*'|\u201c[^\u201c\u201d]*\u201d)(?![^\s,;|])"""
-)
-_WORD: Final = re.compile(rf"{_QUOTED.pattern}|#.*|\S+")
-_SPACED: Final = re.compile(
-    r"[^\s,;|]+ +[^\s,;|]+\s+[-+]?[0-9]+([-+.,eE\s]+[0-9]+)*|\w+\t\w+ [0-9]+\.[0-9]+"
-    r"|\(?[0-9]+(,[0-9]+)+\)? +\(?[0-9]+(,[0-9]+)+\)?"
-)
-"""Matches two words followed by numbers, or two coordinates. Commas and tabs in such lines do not
-separate columns."""
+_REMARK: Final = re.compile(r"\s#\s|(?<![0-9])\s%\s| #(?=[A-Z]?[a-z][^\t,;|]*$)")
+"""The start of a comment at the end of a line. `Ward #3` and `#REF!` are none."""
 
-_REMARKED: Final = re.compile(
-    r'(\s*[^\s,;|"#]+\s+[^\s,;|"#]+(\s+[-+.0-9eE]+)?)\s+'
-    rf"#(?![0-9]|[A-Z][0-9]*\b|[0-9a-fA-F]{{6}}\b|{_FAILED})[^\t]*"
-)
-"""Matches two words, an optional number and a comment. `#3`, `#B` and `#ff0000` are not
-comments."""
+_SPACED: Final = re.compile(r"[^\s,;|]+ +[^\s,;|]+\s+[-+]?[0-9][-+.,eE\s0-9]*")
+"""Two words and then numbers, in which a comma or a tab separates no columns."""
 
 _SAMPLE: Final = 1000
 """The number of lines that are examined to detect the separator."""
@@ -142,7 +101,7 @@ class Table(NamedTuple):
 
 
 def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> Table:
-    """Parses lines into a table, detecting the separator: tab, semicolon, comma, `|` or space.
+    """Parses lines into a table, whose separator is a tab, a semicolon, a comma, `|` or space.
 
     Comments, empty rows and empty columns at the left are left out. Cells lose their quotes and the
     spaces around them, and are Unicode-normalized (NFC). `at` is the file's name, for messages.
@@ -150,24 +109,23 @@ def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> Table:
     Raises:
         error: if a quote is not closed.
     """
-    lines = [_without_comment(line) for line in lines]
+    lines = [*map(_without_comment, lines)]
     if lines and (declared := re.fullmatch(r'"?sep=([,;|\t ])"?[,;\s]*', lines[0])):
         separator, lines = declared[1], ["", *lines[1:]]
     else:
         separator = _separator([line for line in lines if line.strip()][:_SAMPLE])
-    split = _words(lines) if separator == " " else _fields(lines, separator, at, error)
+    if separator == " ":
+        lines = [" ".join(line.split()) for line in lines]
     rows = []
-    for line, fields in split:
-        cells = [_tidy(cell) for cell in fields]
+    for line, fields in _fields(lines, separator, at, error):
+        cells = [unicodedata.normalize("NFC", one).replace("\u00a0", " ").strip() for one in fields]
         while cells and not cells[-1]:
             cells.pop()
         if any(cell.strip("-=:") for cell in cells):  # skip empty rows and ruler lines
             rows.append(Row(line, cells))
-    if margin := min(
-        (next(i for i, cell in enumerate(row.cells) if cell) for row in rows), default=0
-    ):
-        rows = [Row(line, cells[margin:]) for line, cells in rows]
-    return Table(rows, separator, at)
+    firsts = (next(i for i, cell in enumerate(row.cells) if cell) for row in rows)
+    margin = min(firsts, default=0)
+    return Table([Row(line, cells[margin:]) for line, cells in rows], separator, at)
 
 
 def is_comment(line: str) -> bool:
@@ -175,9 +133,8 @@ def is_comment(line: str) -> bool:
 
 
 def _without_comment(line: str) -> str:
-    if is_comment(line):
-        return ""
-    return match[1] if "#" in line and (match := _REMARKED.fullmatch(line)) else line
+    quoted, quote, rest = line.rpartition('"')
+    return "" if is_comment(line) else quoted + quote + _REMARK.split(rest, maxsplit=1)[0]
 
 
 def column_name(cell: str) -> str:
@@ -186,75 +143,21 @@ def column_name(cell: str) -> str:
 
 
 def _separator(lines: Sequence[str]) -> str:
-    bare = [
-        re.split(r"\s#\s", re.sub(r"\[[^][]*\]", "q", _QUOTED.sub("q", line)))[0].strip()
-        for line in lines
-    ]
-    if _has_spaced_weights(bare) or _has_marked_names(bare):
-        return " "
-    votes: Counter[str] = Counter()
-    for line in bare:
-        is_spaced = _SPACED.fullmatch(line) or (" " in line and re.fullmatch(r"[-+0-9.\s]+", line))
-        marks = (
-            []
-            if is_spaced
-            else [mark for mark in "\t;,|" if mark in re.sub(r"([,;])\t", r"\1", line)]
-        )
-        if marks:
-            votes.update(marks)
-        elif len(line.split()) > 1:
-            votes[" "] += 1
-    best = max("\t;,| ", key=votes.__getitem__) if votes else " "
-    # Mixed: split at tabs only if names have spaces.
-    if best in "\t " and votes["\t"] and votes[" "]:
-        needs_tabs = any(
-            "\t" in line and re.search(r"[^\s\d] +\S", line) and not _SPACED.fullmatch(line)
-            for line in bare
-        )
-        return "\t" if needs_tabs else " "
-    return best
-
-
-def _has_spaced_weights(lines: Sequence[str]) -> bool:
-    """Returns whether an edge list has a tab between two node names but a space before the weight.
-
-    In `a<TAB>b 2`, the second name could also be `b 2`. It is taken to be `b`, with the edge weight
-    2, if `b` also starts a line.
-    """
-    if not all(re.fullmatch(r"[^\s,;|]+\t[^\s,;|]+( +[0-9.]+)?", line) for line in lines):
-        return False
-    rows = [line.split() for line in lines]
-    named = {row[0] for row in rows} & {row[1] for row in rows if len(row) == 3}
-    return bool(named) and all(row[0] != row[1] for row in rows)
-
-
-def _has_marked_names(lines: Sequence[str]) -> bool:
-    """Returns whether the lines are space-separated pairs of names that contain `,`, `;` or `|`.
-
-    An example is `a|1 b|1`, which must not be split at `|`. The lines are read this way if some
-    name occurs in both columns, or if all names end in a number.
-    """
-    word = r"[^\s,;|]+(?:[,;|][^\s,;|]+)+"
-    if not lines or not all(re.fullmatch(rf"{word} +{word}( +[0-9.]+)?", line) for line in lines):
-        return False
-    rows = [line.split() for line in lines]
-    if {row[0] for row in rows} & {row[1] for row in rows}:
-        return True
-    return all(re.fullmatch(r"\D+[0-9]+", word) for row in rows for word in row[:2])
-
-
-def _words(lines: Sequence[str]) -> Iterator[Row]:
-    for number, line in enumerate(lines, 1):
-        words = (match[0] for match in _WORD.finditer(line))
-        yield Row(number, [word for word in words if word[0] != "#" or not is_comment(word)])
+    """Returns the separator that most lines have outside their quotes."""
+    votes = Counter[str]()
+    for line in lines:
+        bare = re.sub(r'"[^"]*"', "q", line).strip()
+        marks = [mark for mark in "\t;,|" if mark in bare and not _SPACED.fullmatch(bare)]
+        votes.update(marks or " " * (" " in bare))
+    return max("\t;,| ", key=votes.__getitem__) if votes else " "
 
 
 def _fields(
     lines: Sequence[str], separator: str, at: str, error: type[P2PGanError]
 ) -> Iterator[Row]:
     # A quote that is never closed swallows the empty line that is added here.
-    bare = (_without_remark(line, separator) + "\n" for line in (*lines, ""))
-    reader = csv.reader(bare, delimiter=separator, skipinitialspace=True)
+    ended = (f"{line}\n" for line in (*lines, ""))
+    reader = csv.reader(ended, delimiter=separator, skipinitialspace=True)
     number = 1
     try:
         for cells in reader:
@@ -266,22 +169,3 @@ def _fields(
         raise error(
             message=f"cannot split this line into columns: {failure}", at=f"{at}: line {number}"
         ) from None
-
-
-def _without_remark(line: str, separator: str) -> str:
-    """Removes a trailing comment outside quotes. `Ward #3` and `#REF!` are not comments."""
-    if match := re.match(r'((?:"[^"]*"|[^"])*?)(\s#|(?<![0-9])\s%)\s', line):
-        line = match[1]
-    quoted, quote, rest = line.rpartition('"')
-    rest = re.split(r"\s#\s", rest, maxsplit=1)[0]
-    cells, mark, last = rest.rpartition(separator)
-    return (
-        quoted + quote + cells + mark + re.split(r"(?<=\S) +#[A-Z]?[a-z]|^# ", last, maxsplit=1)[0]
-    )
-
-
-def _tidy(cell: str) -> str:
-    cell = cell.strip()
-    if _QUOTED.fullmatch(cell):
-        cell = cell[1:-1].strip()
-    return unicodedata.normalize("NFC", cell).replace("\u00a0", " ")

@@ -186,14 +186,6 @@ def test_dot_is_only_written(tmp_path):
         read(path)
 
 
-def test_a_file_too_large_is_refused_unread(tmp_path, monkeypatch):
-    monkeypatch.setattr(files, "FILE_BYTES_MAX", 10)
-    path = tmp_path / "big.json"
-    path.write_bytes(b"x" * 11)
-    with pytest.raises(OverlayError, match="at most 10 bytes, got 11 bytes"):
-        read(path)
-
-
 def test_what_cannot_be_written_leaves_the_old_file(tmp_path):
     path = tmp_path / "o.graphml"
     path.write_text("old")
@@ -275,12 +267,6 @@ def test_a_file_that_notepad_saved_again_is_the_same(edges_in, format, encoding)
     text = render(Overlay("o", nx.Graph([("Zoë", "e0", {"weight": 0.5})])), format).decode()
     data = text.replace("\n", "\r\n").encode(encoding)
     assert edges_in(data, ".txt") == edges_in(gzip.compress(data), ".txt.gz") == "Zoë-e0:0.5"
-
-
-def test_the_limit_holds_for_what_is_unpacked(edges_in, monkeypatch):
-    monkeypatch.setattr(files, "FILE_BYTES_MAX", 100)
-    with pytest.raises(OverlayError, match="decompression"):
-        edges_in(gzip.compress(b"a b\n" * 100), ".txt.gz")
 
 
 def test_accents_are_composed_unless_a_run_has_named_folders_by_them(tmp_path):

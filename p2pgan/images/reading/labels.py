@@ -17,8 +17,16 @@ from p2pgan.images.reading.fitting import evenly_spaced
 from p2pgan.images.reading.layout import folder_classes
 from p2pgan.images.reading.rules import ChoiceError, Rules
 from p2pgan.images.reading.tables import Inside, Table, TableReader, UnrelatedError
-from p2pgan.images.reading.tree import ImageEntry, ImageTree, loose, plain, visible
+from p2pgan.images.reading.tree import (
+    NAMED_TABLE_BYTES_MAX,
+    ImageEntry,
+    ImageTree,
+    loose,
+    plain,
+    visible,
+)
 from p2pgan.images.reading.words import is_id, is_list_name, side_of, split_words
+from p2pgan.text.reading import read_bytes
 from p2pgan.text.wording import names_text
 
 _Entries = dict[Inside, ImageEntry]
@@ -142,13 +150,10 @@ def _given(root: Path, name: str) -> tuple[Inside, bytes]:
     """Returns the path and content of the table that `site.labels` names."""
     path = Path(name).expanduser()
     path = (root / path if (root / path).is_file() else path).absolute()
-    try:
-        inside: Inside = (str(path),)
-        if path.resolve().is_relative_to(root.resolve()):
-            inside = path.resolve().relative_to(root.resolve()).parts
-        return inside, path.read_bytes()
-    except OSError as error:
-        raise DataError(message=f"cannot read the labels: {error.strerror}", at=str(path)) from None
+    inside: Inside = (str(path),)
+    if path.resolve().is_relative_to(root.resolve()):
+        inside = path.resolve().relative_to(root.resolve()).parts
+    return inside, read_bytes(path, DataError, NAMED_TABLE_BYTES_MAX)
 
 
 def _found(

@@ -17,6 +17,7 @@ from p2pgan.images.reading.rules import ChoiceError, Rules
 from p2pgan.images.reading.tree import ImageEntry, ImageTree, plain
 from p2pgan.images.reading.words import side_of, split_words
 from p2pgan.text.decoding import decode
+from p2pgan.text.reading import limited_depth, shallow
 from p2pgan.text.table import Row, table_of
 from p2pgan.text.wording import names_text
 
@@ -191,7 +192,8 @@ def _json_rows(rules: Rules, text: str, at: str) -> list[Row] | None:
     Returns `None` if the file seems to come from another tool.
     """
     try:
-        pairs = json.loads(text)["labels"]
+        with limited_depth(at, DataError):
+            pairs = shallow(json.loads(text))["labels"]
         if pairs is None:
             raise DataError(message="this StyleGAN data set has no class labels", at=at)
         if isinstance(pairs, list):
@@ -212,7 +214,7 @@ def _json_lines(text: str, at: str) -> list[Row]:
     for line, content in enumerate(text.split("\n"), start=1):
         if content.strip():
             with suppress(ValueError, RecursionError):
-                objects[line] = json.loads(content)
+                objects[line] = shallow(json.loads(content))
             if not isinstance(objects.get(line), dict):
                 expected = 'a JSON object such as `{"file_name": "1.png", "label": "a"}`'
                 # The line may mark a test image, so even a run without classes stops.

@@ -37,6 +37,7 @@ from p2pgan.images.reading import dicom, nifti
 from p2pgan.images.reading.decode import SUFFIXES, UNREADABLE
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.words import MASK, common_folders, is_list_name, side_of, speaks_of_tests
+from p2pgan.text.reading import check_size
 from p2pgan.text.wording import names_text
 
 TRAINING: Final = ("train", "training")
@@ -67,6 +68,9 @@ _SIDECARS_MIN: Final = 4
 _TABLES_MAX: Final = 200
 _TABLE_BYTES_MAX: Final = 1 << 27
 """More or larger files are not searched for labels, unless they have a name for it."""
+
+NAMED_TABLE_BYTES_MAX: Final = 1 << 29
+"""The size of the largest table that has such a name, or that the user names."""
 
 _SKIPPED: Final = "that `site.skip` matches"
 
@@ -238,6 +242,7 @@ class _Listing:
         elif name == CONTACT_SHEET:
             self.others["contact sheet"] += 1
         elif _TABLE.fullmatch(name):
+            check_size(file.stamp[0], file.path, DataError, NAMED_TABLE_BYTES_MAX)
             self.tables.append((file.inside, read()))
         elif (is_volume or suffix in SUFFIXES) and _is_mask(self.rules, file, read):
             self.others["masks"] += 1

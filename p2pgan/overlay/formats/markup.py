@@ -140,6 +140,8 @@ def _reading(form: str, at: str) -> Iterator[None]:
     try:
         with warnings.catch_warnings(action="ignore"):  # they concern features without use here
             yield
+    except RecursionError:
+        raise
     except _MALFORMED as error:
         reason = f"unknown value {error}" if isinstance(error, KeyError) else str(error)
         message = f"the file is not a valid {form} graph: {reason or 'no graph found'}"

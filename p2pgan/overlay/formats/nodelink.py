@@ -16,6 +16,7 @@ import networkx as nx
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph, RawNode, json_text
 from p2pgan.text.decoding import syntax_hint
+from p2pgan.text.reading import shallow
 
 _ENDS = ("source", "target")
 
@@ -90,7 +91,7 @@ def parse(text: str, at: str) -> RawGraph:
         OverlayError: if the file is not JSON, a key is missing, or a value has the wrong type.
     """
     try:
-        tables = json.loads(text, object_pairs_hook=_object)
+        tables = shallow(json.loads(text, object_pairs_hook=_object))
     except json.JSONDecodeError as error:
         place = f"{at}: line {error.lineno}, column {error.colno}"
         line = text.split("\n")[error.lineno - 1]
@@ -99,9 +100,8 @@ def parse(text: str, at: str) -> RawGraph:
             hint = "remove the comma after the last item"
         message = f"the file is not valid JSON: {error.msg}"
         raise OverlayError(message=message, at=place, hint=hint) from None
-    except (ValueError, RecursionError) as error:
-        reason = "values are nested too deeply" if isinstance(error, RecursionError) else error
-        raise OverlayError(message=f"cannot read the JSON file: {reason}", at=at) from None
+    except ValueError as error:
+        raise OverlayError(message=f"cannot read the JSON file: {error}", at=at) from None
     is_cytoscape = isinstance(tables, dict) and "elements" in tables and "nodes" not in tables
     return parts_of(_from_cytoscape(tables, at) if is_cytoscape else tables, at)
 

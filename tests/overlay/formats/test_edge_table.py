@@ -12,21 +12,16 @@ from p2pgan.errors import OverlayError
     ("text", "edges"),
     [
         ("oslo, rome\nrome, bern", "bern-rome oslo-rome"),
-        ("sep=;\r\na;b;0,5\r\n;;\r\nb;c;1.200\r\n", "a-b:0.5 b-c:1200"),
+        ("sep=;\r\na;b;0,5\r\n;;\r\nb;c;1200\r\n", "a-b:0.5 b-c:1200"),
+        ("Oslo\tWard 1\nBern\tWard 1", "Bern-Ward 1 Oslo-Ward 1"),
+        ('"Le Mans" "La Paz"\n"La Paz" L\'Aquila', "L'Aquila-La Paz La Paz-Le Mans"),
         ("a b 0,5\nb c 1,5", "a-b:0.5 b-c:1.5"),
         ("a b\t0.5\nb c\t2", "a-b:0.5 b-c:2"),
-        ("a\t\tb\nb c", "a-b b-c"),
-        ("Oslo\tWard 1\nBern\tWard 2", "Bern-Ward 2 Oslo-Ward 1"),
         ("Ward 1,Ward 2\nWard 2,Ward #3", "Ward #3-Ward 2 Ward 1-Ward 2"),
-        ("\"Le Mans\" 'La Paz'\n'La Paz' L'Aquila", "L'Aquila-La Paz La Paz-Le Mans"),
         ("a,b,{'weight': 2, 'x': 1}\nb,c,{}", "a-b:2 b-c"),
         ("a,b #near\nb,c", "a-b b-c"),
         ("a,b % slow\nb,c", "a-b b-c"),
-        ("a|1 b|1", "a|1-b|1"),
-        ("a|x b|y\nb|y c|z", "a|x-b|y b|y-c|z"),
         ("Oslo,Ward 1,2\nBern,Ward 1,3", "Bern-Ward 1:3 Oslo-Ward 1:2"),
-        ("a -- b\nb -> c", "a-b b-c"),
-        ("% asym posweighted\n1 2\t3 99\n2 3\t1 98", "1-2:3 2-3:1"),
         ("%%MatrixMarket matrix coordinate pattern symmetric\n3 3 2\n2 1\n3 2", "1-2 2-3"),
         ("0 1 1\n1 2 1\n2 0 1", "0-1:1 0-2:1 1-2:1"),
         ("1,2.0\n2,3.0e+00", "1-2 2-3"),
@@ -46,15 +41,15 @@ def test_edges_as_they_are_written(edges_in, text, edges):
         ("a,b\nb c\nc,d", "two node ids"),
         ("a b\nb, c\nc d", "a node id"),
         ("a,b,1\nTotal,,1", "not edges"),
-        ("a b\nTotal 1", "totals"),
+        ("a b\nTotal 1", "not edges"),
         ("Oslo bern\nbern oslo", "one node or two"),
         ("Oslo bern\nbern \uff2fslo", "one node or two"),
         ("source,target,latency_ms\na,b,2 s", "`2 s`"),
         ("source,target,bandwidth_mbps\na,b,2 MBps", "`2 MBps`"),
         ("a,b\n#REF!,b", "#REF!"),
-        ("a,b,1\nb,c,1,5", "at most 3 columns"),
+        ("a,b,1\nb,c,1,5", "more than 3 columns"),
         ("a;b;2\nb;c;2.000", "2 or 2000"),
-        ("1;2\n2;3.000", "3 or 3000"),
+        ("1;2\n2;3.000", "a node id"),
     ],
 )
 def test_what_is_ambiguous_names_its_line(edges_in, text, cause):
@@ -68,13 +63,7 @@ def test_what_is_ambiguous_names_its_line(edges_in, text, cause):
     [
         ("192.168.100.101 192.168.100.102", "192.168.100.101-192.168.100.102"),
         ("1E1 2E1", "1E1-2E1"),
-        ("0,0 0,1\n0,1 1,1", "0,0-0,1 0,1-1,1"),
-        ("a b #slow,old\nb c #new,fast", "a-b b-c"),
-        ("#WHY? b\na\tb #Slow link\nb\tc\t#TODO!", "a-b b-c"),
-        ('a,b # the "slow" one\nb,c #Fast\nc,"d # e",# new', "a-b b-c c-d # e"),
         ("a\tWard #B\na\tWard #3", "Ward #3-a Ward #B-a"),
-        ("a\tb 2\nb\tc 3", "a-b:2 b-c:3"),
-        ("Lab\tLab 2\nLab\tLab 3", "Lab-Lab 2 Lab-Lab 3"),
         ("0: [1, 2]\n1: [0]\n3: []", "0-1 0-2 3"),
     ],
 )
@@ -88,15 +77,35 @@ def test_several_nodes_in_a_cell_are_not_one(edges_in, text):
         edges_in(text)
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a\t\tb\nb c",
+        "a 'La Paz'\n'La Paz' b",
+        "a|1 b|1",
+        "a -- b\nb -> c",
+        "% asym posweighted\n1 2\t3 99\n2 3\t1 98",
+        "0,0 0,1\n0,1 1,1",
+        "a b #slow,old\nb c #new,fast",
+        "a\tb 2\nb\tc 3",
+        "Links of our ward\na,b\nb,c",
+        "ward,partner,weight\noslo,rome,2",
+        "u,v\n1,2\n2,3",
+        "id,node1,node2\n1,7,8\n2,8,9",
+    ],
+)
+def test_other_layouts_are_refused_with_their_line_and_the_remedy(edges_in, text):
+    with pytest.raises(OverlayError, match=r"line [12] .*add a header"):
+        edges_in(text)
+
+
 @pytest.mark.parametrize("separator", ",;\t ")
 @pytest.mark.parametrize(
     "head",
     [
         "From~To",
         "FromNodeId~ToNodeId",
-        "node1~node2",
-        "u~v",
-        "Links of our ward\n",
+        "Links of our ward\nfrom~to",
         "Made:~today\n~\nSOURCE~TARGET",
         "src~dst\noslo~rome\nsrc~dst",
     ],
@@ -118,9 +127,7 @@ def test_columns_are_found_by_name(graph_in):
     ("text", "edges"),
     [
         ("node1 node2\nnode3 node4\nnode4 node5", "node1-node2 node3-node4 node4-node5"),
-        ("Links from here to there\na b\nb c", "a-b b-c"),
         ("3 2\n2 1\n1 0", "0-1 1-2 2-3"),
-        ("ward,partner,weight\noslo,rome,2", "oslo-rome:2"),
         ("a,b\nb,c\nsource,target\nz,c", "a-b b-c c-z"),
     ],
 )
@@ -156,10 +163,8 @@ def test_other_first_rows_that_may_be_no_edge(edges_in, text, cause):
 @pytest.mark.parametrize(
     ("text", "edges"),
     [
-        ("id,node1,node2\n1,7,8\n2,8,9", "7-8 8-9"),
         ("# weight source target\n5 1 2\n7 2 3", "1-2:5 2-3:7"),
         ("# columns: from to\n1 2 5\n2 3 7", "1-2:5 2-3:7"),
-        ("Node1,Node2\nNodeA,NodeB\nNodeB,NodeC", "NodeA-NodeB NodeB-NodeC"),
     ],
 )
 def test_headers_of_databases_numpy_and_pandas(edges_in, text, edges):
@@ -213,6 +218,6 @@ def test_nodes_with_their_values_are_no_edges(edges_in, text):
         edges_in(text)
 
 
-def test_a_cell_may_repeat_the_unit_of_its_column(graph_in):
-    graph = graph_in("from;to;Latency (ms);bandwidth_mbps;Loss (%)\na;b;2,5 ms;10Mbps;1 %")
+def test_a_header_gives_the_unit_of_its_column(graph_in):
+    graph = graph_in("from;to;Latency (ms);bandwidth_mbps;Loss (%)\na;b;2,5;10;1")
     assert graph.edges["a", "b"] == {"latency_ms": 2.5, "bandwidth_mbps": 10, "loss_percent": 1}

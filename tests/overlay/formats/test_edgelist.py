@@ -85,7 +85,7 @@ def test_what_has_no_place_stands_in_comments():
         ("a b c", "attributes such as"),
         ("a b {'x': open('y')}", "attributes such as"),
         ("a b {'x': ", "attributes such as"),
-        ("a b [1, 2]", "attributes such as"),
+        ("a b [1]", "attributes such as"),
         ("a b True", "attributes such as"),
         ("a b {'\\d': 1", "attributes such as"),
         ("a b " + "(" * 5000, "attributes such as"),

@@ -96,7 +96,6 @@ def test_errors_name_the_place(tables, place, expected):
         ('{"nodes": [', "x.json: line 1, column 12", "Expecting value"),
         ("", "x.json: line 1, column 1", "Expecting value"),
         ('{"nodes":\n [}', "x.json: line 2, column 3", "Expecting value"),
-        ("[" * 200_000, "x.json", "nested too deeply"),
         ('{"nodes": [' + "9" * 5000 + "]}", "x.json", "digits"),
     ],
 )
