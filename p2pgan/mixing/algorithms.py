@@ -97,7 +97,7 @@ TRAITS: Final[Mapping[Family, Traits]] = {
     "alone": Traits(
         _NODES, last_step_reads=(*PERIODS, *_DRAW, *_VECTORS, "exchange."), keeps=_LOCAL),
     "pooled": Traits(
-        (), last_step_reads=(), keeps=_LOCAL, needs="member_table common_clock real_networks"),
+        (), last_step_reads=(), keeps=_LOCAL, needs="member_table real_networks"),
     "average": Traits((*_PUSH, "exchange.staleness"), keeps=f"{_MEAN} averaged_arrivals", needs=""),
     "swap": Traits(
         (*_NETWORKS, *_DRAW, "exchange.staleness", "swap."), "swap", is_tuned=False,
@@ -126,8 +126,6 @@ TRAITS: Final[Mapping[Family, Traits]] = {
 }
 # fmt: on
 
-
-NO_PERMUTATION = "use `push`: nodes that run at their own pace cannot agree on a permutation"
 
 _OF_BUILT_IN_DRAWS = {
     f"exchange.{key}" for key in ("draw", "fixed_points", "fanout", "probability")
@@ -393,6 +391,19 @@ class Algorithm:
         """Whether a coordinator averages the whole networks of some or all nodes."""
         return self.has_coordinator and not self.is_split
 
+    def permutes(self, config: RunConfig) -> bool:
+        """Returns whether nodes at their own pace follow a permutation, and wait for their senders.
+
+        The thesis's settings ask for that, unless one of them is only for pushes.
+        """
+        exchange = config.exchange
+        if self.family != "average" or self.has_own_draw:
+            return False
+        if exchange.draw != "auto":
+            return exchange.draw == "permutation"
+        is_usual = (exchange.fanout, exchange.probability, exchange.staleness) == (1, 1, "none")
+        return config.defaults == "plain" and is_usual and config.membership.views != "partial"
+
     def last_step_draw(self, config: RunConfig) -> Draw:
         """Returns the function that chooses receivers in the vote or averaging after training.
 
@@ -408,11 +419,10 @@ class Algorithm:
 
         Args:
             config: the exchange settings; `config.draw` names the method of choosing.
-            lockstep: whether all nodes exchange at one instant, which a permutation needs.
+            lockstep: whether all nodes exchange at one instant. Others that do not wait for their
+                senders push.
             taken: each node's senders of the other network in this round. A sender avoids using the
                 same receiver again.
-        Raises:
-            ConfigError: if a permutation is requested but nodes exchange at their own pace.
         """
         if self.has_coordinator:
             return everyone
@@ -420,15 +430,8 @@ class Algorithm:
             return matching(config.probability)
         # A last step that has rounds follows neither a schedule nor the pairs.
         kind = "auto" if config.draw in ("schedule", "pairs") else config.draw
-        if kind == "permutation" and not lockstep:
-            raise ConfigError(
-                expected="`push` or `auto`",
-                got="`permutation`",
-                at="exchange.draw",
-                hint=NO_PERMUTATION,
-            )
-        pushes = not lockstep or self.traits.carries_weights or config.probability < 1
-        if kind == "push" or (kind == "auto" and pushes):
+        pushes = self.traits.carries_weights or config.probability < 1
+        if kind == "push" or (kind == "auto" and pushes) or not lockstep:
             return push(config.fanout, config.probability, taken)
         return permutation(fixed_points=config.fixed_points, taken=taken)
 

@@ -143,6 +143,7 @@ class _MdGan:
             first=first_places(self.plan.nodes, self._parties.discriminators, rng),
             replacement=replaced,
             moved=move if self.plan.config.md.moves else None,
+            lost=self._parties.lost,
         )
         return placing, rng
 

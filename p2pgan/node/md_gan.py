@@ -90,6 +90,17 @@ class Parties:
         """Returns a new seeded RNG that decides which worker holds which discriminator."""
         return stream(self.config.seed, COORDINATOR, "moves")
 
+    def lost(self, iterations: int) -> Sequence[str]:
+        """Returns the workers that `coordinator.lose_every` has cost after so many iterations."""
+        every, last = self.config.coordinator.lose_every, self.config.iterations - 1
+        return self._doomed[: min(iterations, last) // every] if every else ()
+
+    @cached_property
+    def _doomed(self) -> list[str]:
+        """All workers but one, in the order in which they are lost."""
+        rng, living = stream(self.config.seed, EVERYONE, "faults"), list(self.plan.nodes)
+        return [living.pop(int(rng.integers(len(living)))) for _ in self.plan.nodes[1:]]
+
     @property
     def batch_shape(self) -> tuple[int, int, int, int]:
         """The shape of a batch, `(B, C, H, W)`."""

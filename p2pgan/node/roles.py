@@ -194,6 +194,7 @@ def _exchanging(
         draw=draw,
         draw_apart=draw if plan.sends_apart else None,
         pairing=(lambda now: plan.pairings.of(now).partner) if plan.is_paired else None,
+        permutation=plan.permutations.ends if algorithm.permutes(plan.config) else None,
         own=_own(plan),
         swap=_swap(plan, rng) if algorithm.swapped else None,
         weighting=algorithm.weighting(exchange, plan.counted(place.node)),

@@ -287,7 +287,8 @@ def _of_exchange(run: Choices) -> Iterator[Feature]:
         for key in pushing + run.changed("exchange.probability", "exchange.threshold"):
             yield Feature("irregular pushes", (key,), loses="plain_mean")
     if exchange.draw == "permutation" and not run.has_coordinator:
-        yield Feature("a permutation", ("exchange.draw",), "common_clock")
+        needs = "member_table" if is_gossip else "common_clock"
+        yield Feature("a permutation", ("exchange.draw",), needs)
     if exchange.draw == "pairs" and is_gossip:
         yield Feature("the draw of pairs", ("exchange.draw",), "member_table")
     if config.final == "agree":
@@ -345,8 +346,8 @@ def _of_coordinator(run: Choices) -> Iterator[Feature]:
         if config.minutes and run.has_own_pace:
             yield Feature("a coordinator's time limit", ("minutes", "clock"), loses="plain_mean")
     if run.family == "split":
-        if run.changed("coordinator.lose_every"):
-            yield Feature("losing workers on purpose", ("coordinator.lose_every",), "common_clock")
+        if run.changed("judges.reminding"):
+            yield Feature("reminding", ("judges.reminding",), "common_clock")
         if run.changed("judges.rule"):
             lost = "gradient_feedback individual_updates"
             yield Feature("a rule over logits", ("judges.rule",), loses=lost)
@@ -370,6 +371,7 @@ def readers(run: Choices) -> list[Reader]:
     config, clock, exchange = run.config, run.clock, run.config.exchange
     membership, virtual = config.membership, config.virtual
     is_pushing = exchange.draw == "push" or exchange.probability != 1
+    may_permute = not run.has_own_pace or run.algorithm.permutes(config)
     pushes_unasked = run.family in ("sum-weights", "push-sum", "federated")
     detects_failures = membership.preset != "off" and (
         bool(run.changed("membership.preset"))
@@ -409,12 +411,10 @@ def readers(run: Choices) -> list[Reader]:
         Reader(_PENALTY, _has_penalty(config), "train.gradient_penalty"),
         Reader(
             "pushes (`exchange.draw=push`)",
-            is_pushing or run.has_own_pace or (pushes_unasked and exchange.draw != "permutation"),
+            is_pushing or not may_permute or (pushes_unasked and exchange.draw != "permutation"),
             "exchange.fanout",
         ),
-        Reader(
-            "permutations in lockstep", run.is_lockstep and not is_pushing, "exchange.fixed_points"
-        ),
+        Reader("permutations", may_permute and not is_pushing, "exchange.fixed_points"),
         Reader(
             "pairs in virtual time or with daemons",
             exchange.draw == "pairs" and run.has_own_pace,

@@ -35,6 +35,7 @@ from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
 from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.mixing.pairing import Pairings
+from p2pgan.mixing.permutations import Permutations
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.plan.inheritance import carried_settings
@@ -408,6 +409,13 @@ class Plan(ABC):
     def pairings(self) -> Pairings:
         """Draws the partners of a run that `is_paired`."""
         return Pairings(self.overlay.adjacency, self.config.seed)
+
+    @cached_property
+    def permutations(self) -> Permutations:
+        """Draws the senders and receivers of a run whose algorithm `permutes`."""
+        first = dict(zip(self.nodes, self.overlay.neighbor_indices(), strict=True))
+        groups, fixed_points = len(self.algorithm.groups), self.config.exchange.fixed_points
+        return Permutations(first, self.config.seed, groups, fixed_points=fixed_points)
 
     @property
     def sends_apart(self) -> bool:

@@ -405,6 +405,9 @@ Adjacency = Mapping[str, tuple[str, ...]]
 _PartnerOf = Callable[[str, int, int], str | None]
 """Returns a node's partner, if it has one, in a round and for the index of a group of networks."""
 
+_EndsOf = Callable[[Mapping[str, Collection[str]] | None, str, int], Sequence[tuple[str, str]]]
+"""Returns a node's sender and receiver for each group of networks, on an overlay and in a round."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OwnSettings:
@@ -439,6 +442,8 @@ class PeerSettings(NodeSettings):
     pairing: Callable[[Mapping[str, Collection[str]] | None], _PartnerOf] | None = None
     """If set, nodes meet in pairs instead of pushing. It returns the partners on the current
     overlay, or for `None` on the first one."""
+    permutation: _EndsOf | None = None
+    """If set, nodes follow a permutation instead of pushing."""
     swap: SwapSettings | None = None
     own: OwnSettings | None = None
     """A user's draw or mixer, each of which replaces only its own part of the exchange."""

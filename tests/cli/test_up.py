@@ -110,7 +110,7 @@ def check_interrupted(out, nodes):
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
-        (["--algorithm", "centralised"], "`p2pgan simulate` runs it"),
+        (["--algorithm", "gossip-feedback"], "`p2pgan simulate` runs it"),
         (["--algorithm", "gosip"], "did you mean `gossip`"),
         (["-n", "0"], "at least 1"),
         (["--restart", "on-failure", "--restart-max", "0"], "--restart-max"),

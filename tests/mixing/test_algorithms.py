@@ -136,11 +136,6 @@ def test_fixed_points_are_as_configured():
     assert kept[True] / 50 == pytest.approx(1, abs=0.5)  # a random permutation keeps one on average
 
 
-def test_daemons_cannot_agree_on_a_permutation():
-    with pytest.raises(ConfigError, match=r"`push` or `auto`, got `permutation`"):
-        algorithm("gossip").draw(ExchangeConfig(draw="permutation"), lockstep=False)
-
-
 def test_who_makes_a_mean_of_whole_networks():
     federated = [name for name, value in ALGORITHMS.items() if value.is_federated]
     assert federated == ["fl-gan", "asgd", "adacomp"]

@@ -6,7 +6,7 @@ from types import NoneType
 import msgspec
 import pytest
 
-from p2pgan.config.exchange import CoordinatorConfig, ExchangeConfig, FederatedConfig, SplitConfig
+from p2pgan.config.exchange import FederatedConfig, SplitConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
@@ -164,13 +164,6 @@ def test_a_coordinator_draws_on_where_it_was_saved(tmp_path):
         assert again.moved(first, WORKERS) == rule.moved(first, WORKERS)
 
 
-def test_no_daemon_is_lost_on_schedule(tmp_path):
-    coordinator = CoordinatorConfig(lose_every=20)
-    experiment = experiment_of(tmp_path, "md-gan", iterations=40, coordinator=coordinator)
-    with pytest.raises(ConfigError, match=r"at coordinator\.lose_every"):
-        check_algorithm(experiment)
-
-
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
 def test_a_coordinator_has_no_discriminator_to_try(tmp_path, algorithm):
     score = ScoreConfig(discriminators=True)
@@ -199,13 +192,6 @@ def test_workers_cannot_aim_at_what_they_do_not_know(tmp_path):
     check_algorithm(experiment_of(tmp_path, "gossip", attack=attack))
     with pytest.raises(ConfigError, match=r"attack\.kind"):
         check_algorithm(experiment_of(tmp_path, "fl-gan", attack=attack))
-
-
-def test_a_permutation_needs_everybody_at_once(tmp_path):
-    with pytest.raises(ConfigError, match="permutation"):
-        check_algorithm(
-            experiment_of(tmp_path, "gossip", exchange=ExchangeConfig(draw="permutation"))
-        )
 
 
 # -- the overlay with everybody in it --------------------------------------------------------------

@@ -1,6 +1,7 @@
 """What whole runs come to, where nodes crash, refuse vectors, or send their networks apart."""
 
 from collections import defaultdict
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -30,7 +31,7 @@ def play(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("clock", "draw"), [("lockstep", "permutation"), ("lockstep", "push"), ("virtual", "push")]
+    ("clock", "draw"), [*product(("lockstep", "virtual"), ("permutation", "push"))]
 )
 def test_gossip_ind_sends_its_networks_to_different_neighbors(play, clock, draw):
     settings = {"nodes": 5, "overlay": "ring", "iterations": 20, "exchange": {"draw": draw}}

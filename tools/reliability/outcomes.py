@@ -10,7 +10,9 @@ the end of the training. Each node's outcome is then assessed from its own recor
 import argparse
 import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any
 
 import networkx as nx
 import numpy as np
@@ -36,6 +38,15 @@ WAYS = {
     ],
 }
 """The settings of the runs, by their last step."""
+
+PERMUTED = {
+    step: [
+        {"algorithm": name, "final": final, "exchange": {"draw": "permutation"}}
+        for name in ("gossip", "gossip-ind")
+    ]
+    for step, final in (("no last step", "none"), ("election", "agree"), ("average", "average"))
+}
+"""The same for the thesis's permutation."""
 
 COORDINATED = ("fl-gan", "md-gan", "asgd")
 
@@ -65,18 +76,18 @@ def drawn_outages(nodes: Sequence[str], end_s: float, rng: np.random.Generator) 
     return outages
 
 
-def check(seed: int) -> str:
+def check(seed: int, ways: Mapping[str, Sequence[Mapping[str, Any]]] = WAYS) -> str:
     """Plays one seed, asserts the properties, and returns a few words on how it has ended."""
     rng = np.random.default_rng([seed, 1])
     graph = drawn_graph(rng)
-    nodes, step = [*map(str, graph)], str(rng.choice([*WAYS], p=[0.85, 0.1, 0.05]))
+    nodes, step = [*map(str, graph)], str(rng.choice([*ways], p=[0.85, 0.1, 0.05]))
     speeds = {node: float(rng.choice([1, 1, 1, 1, 1, 1, 0.8, 0.2])) for node in nodes}
     is_timed = rng.random() < 0.5
     end_s = TRAINING_S / (1 if is_timed else min(speeds.values()))
     outages, chance = drawn_outages(nodes, end_s, rng), float(rng.choice([0, 0, 0, 0.1]))
     is_fast = all(transfer < 0.1 for *_, transfer in graph.edges(data="transfer"))
     links = {"latency_s": 0.01, "bandwidth_mbps": 20.0 if is_fast else "overlay"}
-    links["check"] = False  # `agreement` checks the invariants, which would double the time here
+    links["check"] = ways is PERMUTED  # `agreement` checks the invariants of the others
     played = play(
         graph,
         speeds,
@@ -86,16 +97,23 @@ def check(seed: int) -> str:
         membership={"preset": str(rng.choice(["off", "off", "lan"])) if is_fast else "off"},
         virtual=links | dict.fromkeys(["loss", "duplication", "reordering"], chance),
         **({"minutes": TRAINING_S / 60} if is_timed else {"iterations": ITERATIONS}),
-        **WAYS[step][rng.integers(len(WAYS[step]))],
+        **ways[step][rng.integers(len(ways[step]))],
     )
     outcomes = {node: outcome_at(played, graph, node) for node in played.generators}
     content = [node for node, outcome in outcomes.items() if not outcome.status]
     held = {played.generators[node].tobytes() for node in content}
-    assert len(held) <= 1, f"{step}: nodes with status 0 hold different generators"
+    if step != "no last step":
+        assert len(held) <= 1, f"{step}: nodes with status 0 hold different generators"
+    elif not is_timed:
+        made = {played.saved[node].iterations for node in content}
+        assert made <= {ITERATIONS}, f"{step}: a node with status 0 lacks iterations"
     if not outages:
         assert len(content) == len(nodes), f"{step}: a healthy run has failed"
         missing = {node for outcome in outcomes.values() for node in outcome.missing}
-        assert not missing, f"{step}: a healthy run names {sorted(missing)} as missing"
+        may_lose_farewell = chance and step == "no last step"  # only a vote can make up for one
+        assert may_lose_farewell or not missing, (
+            f"{step}: a healthy run names {sorted(missing)} as missing"
+        )
         return f"{step}: all succeed without outages"
     struck = {node for outage in outages for node in outage.nodes}
     rest = graph.subgraph(node for node in graph if str(node) not in struck)
@@ -153,10 +171,12 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
     parser.add_argument("--count", type=int, default=100)
     parser.add_argument("--coordinated", action="store_true", help="runs with a coordinator")
+    parser.add_argument("--permutation", action="store_true", help="runs of the thesis's gossip")
     options, endings = parser.parse_args(), Counter()
+    of_peers = partial(check, ways=PERMUTED if options.permutation else WAYS)
     for seed in range(options.seed, options.seed + options.count):
         try:
-            endings[(check_coordinated if options.coordinated else check)(seed)] += 1
+            endings[(check_coordinated if options.coordinated else of_peers)(seed)] += 1
         except Exception as error:  # noqa: BLE001 (one failure must not hide the other seeds)
             endings["failed"] += 1
             print(f"seed {seed}: {type(error).__name__}: {error}", flush=True)

@@ -37,6 +37,7 @@ from p2pgan.protocol.phases import SPLIT_COORDINATOR, Cause, Phase
 from p2pgan.protocol.timers import Deadline
 from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
 from p2pgan.protocol.vectors.gate import WRONG_SLOT, Expected, check_header
+from p2pgan.record import schema
 
 # The coordinator's view of where MD-GAN's discriminators are, and its orders to move them.
 #
@@ -523,6 +524,10 @@ class MdGanCoordinator(CoordinatorMachine):
             self._placement.release(out.peer)
 
     def _notice_loss(self) -> None:
+        for worker in filter(self.is_ready, self._rule.lost(self._iterations)):
+            self._core.log(schema.FaultInjected(fault="crash", nodes=[worker]))
+            self._say_done(worker)
+            self._neighborhood.leaves(self._neighborhood.links[worker])
         super()._notice_loss()
         for worker in self._debtors:
             link = self._neighborhood.links[worker]

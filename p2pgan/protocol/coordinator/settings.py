@@ -124,6 +124,8 @@ class Placing:
     """Returns the new places at the end of a round, given the current places and the available
     workers in the run's order. If `None`, discriminators never move.
     """
+    lost: Callable[[int], Sequence[str]] = lambda iterations: ()
+    """Returns the workers that the run has lost on purpose after so many iterations."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -167,7 +167,7 @@ _TIMER: Final = "meeting"
 REPEAT_S: Final = 1.0
 """The interval at which a waiting node repeats its offer, which the partner answers at once."""
 
-_SILENCE_S: Final = 5.0
+SILENCE_S: Final = 5.0
 """The longest wait for a partner that does not answer."""
 
 _PATIENCE_S, _PATIENCE_ROUNDS = 60.0, 100
@@ -392,7 +392,7 @@ class FreshPairs(SharedWork):
             if key in self.transfers.open:
                 if now >= until_s:
                     del self._awaited[key]
-            elif now < min(until_s, max(partner.heard_s, self._since_s) + _SILENCE_S):
+            elif now < min(until_s, max(partner.heard_s, self._since_s) + SILENCE_S):
                 self._offer(key)
             else:
                 partner.unawaited = partner.backoff

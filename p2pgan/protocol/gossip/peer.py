@@ -1,7 +1,7 @@
 """The machine of one node in a gossip run.
 
 A peer waits for its neighbors, then repeats rounds: train, send its networks to the drawn peers,
-mix what has arrived. Only in pairs and swaps does it wait for a partner. A pause, scores or a
+mix what has arrived. In pairs, permutations and swaps it waits for a partner. A pause, scores or a
 checkpoint may interrupt a round, which then continues. A newcomer first fetches a neighbor's
 networks.
 
@@ -23,6 +23,7 @@ from p2pgan.protocol.gossip.ending import Stand, Step, ending_of
 from p2pgan.protocol.gossip.fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pace import Pace, TimeNews
+from p2pgan.protocol.gossip.permutation import Permutation
 from p2pgan.protocol.gossip.strategies import Held, ImagePush, Pairs, Push, PushSum, Strategy
 from p2pgan.protocol.gossip.swaps import Swaps
 from p2pgan.protocol.links.handshake import Link
@@ -103,6 +104,8 @@ class PeerMachine(Machine):
         settings, links = self._settings, (self._neighborhood, self._exchanges)
         if settings.pairing is not None:
             return FreshPairs(self._core, settings, *links, self._pace)
+        if settings.permutation is not None:
+            return Permutation(self._core, settings, *links, self._pace)
         return STRATEGIES[settings.exchange](self._core, settings, *links)
 
     @property
@@ -616,7 +619,7 @@ class PeerMachine(Machine):
             return True
         if isinstance(message, Readiness):
             return self._trade.hear(link, message, is_away=self._is_away())
-        if isinstance(message, Offer) and isinstance(self._trade, FreshPairs):
+        if isinstance(message, Offer):
             is_busy = self.phase is Phase.SCORING and self._pace.limit.is_set
             return self._trade.offered(link.peer, message, is_away=is_busy or self._is_away())
         if isinstance(message, Standing) and isinstance(self._trade, FreshPairs):

@@ -1,6 +1,6 @@
 """Exchange strategies: to which peers a node sends after a round, and which arrivals it mixes.
 
-Swaps are in `swaps`, and pairs that meet after a round in `fresh_pairs`.
+Swaps are in `swaps`, pairs that meet in `fresh_pairs`, and the thesis's rule in `permutation`.
 """
 
 from abc import ABC, abstractmethod
@@ -14,7 +14,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Forget, Mix, Scene
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.messages import Nets, Readiness
+from p2pgan.protocol.messages import Nets, Offer, Readiness
 from p2pgan.protocol.settings import Adjacency, PeerSettings, Weighting
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel, Retransmitter
 
@@ -172,6 +172,11 @@ class Strategy(ABC):
         `is_away` is true if this node is paused, stopping or finished.
         """
         del link, message, is_away
+        return False
+
+    def offered(self, peer: str, offer: Offer, *, is_away: bool) -> bool:
+        """Handles a neighbor's word on where it is in its rounds, as `hear` does."""
+        del peer, offer, is_away
         return False
 
     @abstractmethod

@@ -331,15 +331,15 @@ class Exchanges:
         `reason`."""
         self._drop(self._end(out.peer, out.exchange), reason)
 
-    def take(self, purpose: Purpose | None = None) -> tuple[Arrival, ...]:
+    def take(self, purpose: Purpose | None = None, until: float = math.inf) -> tuple[Arrival, ...]:
         """Removes and returns the received transfers in the inbox, sorted by sender.
 
         With `purpose`, only those with that purpose are taken. Weights sent during training and
         after it must not be averaged together, because with `train.ema` they belong to different
-        networks.
+        networks. Those whose `number` is above `until` stay.
         """
         keys = [key for key in sorted(self.inbox) if purpose in (None, key[2])]
-        return tuple(self.inbox.pop(key) for key in keys)
+        return tuple(self.inbox.pop(key) for key in keys if self.inbox[key].number <= until)
 
     def judged(self, arrival: Arrival, *, score: float) -> None:
         """Logs the score that a received generator got on this node's own data."""

@@ -264,7 +264,7 @@ def test_signal_handlers_are_left_alone_outside_the_main_thread(tmp_path):
 
     def in_thread():
         try:
-            run(RunConfig(algorithm="centralised"), tmp_path / "run", lambda progress: None)
+            run(RunConfig(algorithm="gossip-feedback"), tmp_path / "run", lambda progress: None)
         except ConfigError as error:
             caught.append(error)
 

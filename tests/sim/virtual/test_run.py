@@ -10,7 +10,6 @@ import torch
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.exchange import (
     CodecConfig,
-    CoordinatorConfig,
     ExchangeConfig,
     GateConfig,
     SwapConfig,
@@ -319,22 +318,14 @@ def test_if_all_crash_for_good_there_is_a_summary_without_scores(virtual):
 @pytest.mark.parametrize(
     ("settings", "at"),
     [
-        ({"algorithm": "centralised"}, "--algorithm"),
+        ({"algorithm": "gossip-feedback"}, "--algorithm"),
         ({"algorithm": "fl-gan", "final": "agree"}, "--final"),
-        ({"exchange": ExchangeConfig(draw="permutation")}, "exchange.draw"),
-        (
-            {"algorithm": "md-gan", "coordinator": CoordinatorConfig(lose_every=20)},
-            "coordinator.lose_every",
-        ),
+        ({"algorithm": "gosgd", "exchange": ExchangeConfig(draw="permutation")}, "exchange.draw"),
         ({"virtual": VirtualConfig(speeds="file:none.csv")}, "none.csv"),
         ({"virtual": VirtualConfig(sessions="file:none.csv")}, "none.csv"),
         ({"virtual": VirtualConfig(latency_s="overlay")}, "virtual.latency_s"),
         ({"virtual": VirtualConfig(delay_rounds=1), "algorithm": "fl-gan"}, "virtual.delay_rounds"),
         ({"virtual": VirtualConfig(**MADE_UP), "algorithm": "md-gan"}, "--algorithm"),
-        (
-            {"virtual": VirtualConfig(**MADE_UP), "exchange": ExchangeConfig(draw="permutation")},
-            "exchange.draw",
-        ),
         (
             {"virtual": VirtualConfig(**MADE_UP), "score": ScoreConfig(final_samples=9)},
             "score.final_samples",

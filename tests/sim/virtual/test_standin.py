@@ -91,7 +91,6 @@ def test_what_depends_on_the_rest_is_resolved():
         ({"algorithm": "gossip-feedback"}, "--algorithm"),
         ({"exchange_epochs": 1.0}, "virtual.train"),
         ({"exchange": ExchangeConfig(moments="travel")}, "exchange.moments"),
-        ({"exchange": ExchangeConfig(draw="permutation")}, "exchange.draw"),
         ({"train": TrainConfig(ema=0.9)}, "train.ema"),
         ({"score": ScoreConfig(final_samples=10)}, "score.final_samples"),
         ({"overlay": "rign"}, "--overlay"),

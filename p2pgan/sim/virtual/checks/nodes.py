@@ -113,7 +113,8 @@ class BoundedWaits(Invariant):
                 iterations = max(rounds * plan.exchange_every, CATCH_UP_MAX * plan.round_max)
                 return iterations * self.ground.world.iteration_s(node)
             case Phase.SWAPPING:
-                return REPEAT_S if plan.is_paired else plan.config.swap.wait_s
+                asks = plan.is_paired or plan.algorithm.permutes(plan.config)
+                return REPEAT_S if asks else plan.config.swap.wait_s
             case Phase.SETTLING:
                 return daemon.final_wait_s / PARTS_OF_WAIT
             case Phase.CONCLUDING | Phase.CONFIRMING:
