@@ -35,6 +35,8 @@ GROUPS: Final = tuple(
         "participant",
         "pid",
         "mrn",
+        "donor",
+        "child",
         "group",
         "case",
         "slide",

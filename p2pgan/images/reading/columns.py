@@ -6,29 +6,13 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from p2pgan.errors import DataError, unknown_name
+from p2pgan.images.reading.headers import FILE, LABEL, column_key, is_id_column
 from p2pgan.images.reading.rules import ChoiceError, Rules
 from p2pgan.images.reading.tree import TESTS, TRAINING, plain
 from p2pgan.images.reading.words import is_id, may_be_patients, side_of, words_of
 from p2pgan.text.escaping import shell_word
-from p2pgan.text.table import column_name
 from p2pgan.text.wording import names_text
 
-FILE: Final = re.compile(r"(file|image|img)(name|path|file|filename|id|index)?|path|datei(name)?")
-LABEL: Final = re.compile(r"(class|label|category|diagnosis|dx|target|findinglabel)(s|name|id)?")
-PATIENT: Final = re.compile(
-    r"(patient(en)?|subject|participant|person|case|pat)(id|no|nr|number)?|patientname|pid|mrn"
-)
-_PATIENT_LIKE: Final = re.compile(
-    r"(patient(en)?|subject|participant)(s|ids|uid|code|key|hash|identifier|num|nummer)"
-    r"|(medical)?record(id|no|number)"
-    r"|(pt|subj|donor|proband|pa[cz]iente?)(id|no|nr|number)?|(anon|pseudo|nhs)(id|no|number)"
-    r"|pseudonym"
-)
-_WHOLES: Final = (
-    re.compile(r"study(instance)?u?id|(exam|examination|visit)id|accession(no|number)?"),
-    re.compile(r"(slide|wsi)(id|no|name)?|video(id|no|name)"),
-    re.compile(r"series(instance)?u?id|(lesion|specimen|volume)id"),
-)
 _SPLIT_HEADER: Final = re.compile(
     r"(data|train(val)?test)?(split|set|subset|partition|usage|phase)(name)?"
 )
@@ -59,6 +43,11 @@ _ATTRIBUTES: Final = frozenset(
 )
 """Words for facts about patients and files. Their values look like classes, but rarely are."""
 
+_NOBODY: Final = re.compile(
+    "^(cent(er|re)|clinic|camera|device|batch|shard|dataset|annotator|rater|slice|frame|tile)"
+)
+"""Matches columns of further ids that many patients share."""
+
 _MEASURE: Final = re.compile(r"[-+]?[0-9]+([-/.,:][0-9]+)+.*")
 """Matches fractions, dates and times."""
 
@@ -69,22 +58,6 @@ Header = Mapping[int, str]
 def number(cell: str) -> str:
     """Normalizes a whole number that a spreadsheet may have reformatted (`007`, `7.0`) to `7`."""
     return re.sub(r"(?<![^/])0*([0-9]+)([.,]0+)?$", r"\1", cell)
-
-
-def column_key(cell: str) -> str:
-    return column_name(cell).replace("_", "")
-
-
-def patient_header(header: Header) -> re.Pattern[str]:
-    """Returns the pattern for a table's column of patients. Rare names yield to the usual ones."""
-    keys = [*map(column_key, header.values())]
-    kinds = (PATIENT, _PATIENT_LIKE, *_WHOLES)
-    return next((kind for kind in kinds if any(map(kind.fullmatch, keys))), PATIENT)
-
-
-def is_of_a_patient(name: str) -> bool:
-    """Returns whether a column holds the ids of slides, videos or studies, and not of patients."""
-    return any(kind.fullmatch(column_key(name)) for kind in _WHOLES)
 
 
 def check_not_merged(rules: Rules, name: str, cells: Sequence[str], at: str) -> None:
@@ -332,13 +305,18 @@ def distinct(places: Sequence[int], columns: Sequence[Sequence[str]]) -> list[in
     return sorted(groupings.values())
 
 
-def grouping_column(header: Header, columns: Sequence[Sequence[str]]) -> str:
-    """Returns the header of a column of ids that a few rows share each, such as `lesion_id`."""
-    for n, name in header.items():
-        is_named = "".join(words_of(name)[-1:]).lower() == "id"
-        if is_named and len(columns[n]) / 5 < len(values_of(columns[n])) < len(columns[n]):
-            return name
-    return ""
+def may_hold_patients(name: str, cells: Sequence[str], classes: Sequence[str]) -> bool:
+    """Returns whether a column repeats ids or people's names, which divide the rows' `classes`."""
+    pairs = [pair for pair in zip(classes, cells, strict=True) if not MISSING.fullmatch(pair[1])]
+    values, is_finer = values_of(cells), len({label for label, _ in pairs}) < len({*pairs})
+    if not is_finer or len(values) == len(pairs):
+        return False
+    if is_attribute(name) or _NOBODY.search(column_key(name)):
+        return False
+    if FILE.fullmatch(column_key(name)) or LABEL.fullmatch(column_key(name)):
+        return False
+    are_numbers = _are_codes(cells) or any(map(_MEASURE.fullmatch, values))
+    return is_id_column(name) or (not are_numbers and may_be_patients(values))
 
 
 def column_of_classes(

@@ -1,21 +1,21 @@
 """Chooses the tables that describe a folder's images, and takes classes, patients and splits."""
 
-import os
 import re
 import unicodedata
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from p2pgan.errors import DataError
 from p2pgan.images.reading import columns as _columns
-from p2pgan.images.reading.columns import LABEL, MISSING, SIDES, Header, column_key, number
-from p2pgan.images.reading.fitting import evenly_spaced
+from p2pgan.images.reading.columns import MISSING, SIDES, Header, number
+from p2pgan.images.reading.headers import LABEL, column_key, is_of_a_patient, patient_header
 from p2pgan.images.reading.layout import folder_classes
 from p2pgan.images.reading.rules import ChoiceError, Rules
+from p2pgan.images.reading.side_files import Mention, SideFile, mentions
 from p2pgan.images.reading.tables import Inside, Table, TableReader, UnrelatedError
 from p2pgan.images.reading.tree import (
     NAMED_TABLE_BYTES_MAX,
@@ -32,11 +32,6 @@ from p2pgan.text.wording import names_text
 _Entries = dict[Inside, ImageEntry]
 
 _ELSEWHERE: Final = "name the table with `--labels FILE`, or leave the setting out"
-
-
-_HEAD_BYTES: Final = 4096
-_PROBED: Final = 20
-"""An unreadable table is about the images if it has the name of one among so many."""
 
 
 class _Roles(NamedTuple):
@@ -65,6 +60,8 @@ class _Known:
     """An image to which two tables give different classes."""
     has_test_folder: bool = False
     """Whether `site.split` names a folder."""
+    patients: list[tuple[Table, str]] = field(default_factory=list)
+    """The tables that gave patients, each with the header of that column."""
 
     def is_elsewhere(self, column: str | None, header: Header) -> bool:
         """Returns whether a column that a setting names is only in another table."""
@@ -82,7 +79,10 @@ def with_tables(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Ima
     """
     rules, reader, declared = tree.rules, TableReader(tree), list[Table]()
     with tree.rules.unless_unused(notes):  # the other tables may still mark test images
-        declared += _declared(tree, reader, notes)
+        if given := None if rules.labels is None else _given(tree.root, rules.labels):
+            own = mentions([SideFile(given[0], lambda most: given[1][:most])], ())
+            tree = replace(tree, mentions=(*tree.mentions, *own))
+        declared += _declared(tree, reader, given, notes)
     found = [*_found(tree, reader, {table.files[0] for table in declared}, notes)]
     files = {file.inside: file for file in (*tree.files, *tree.strays)}
     used = _mark_by_lists(files, [*declared, *found], notes) if rules.split == "auto" else set()
@@ -112,15 +112,41 @@ def with_tables(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Ima
         files=tuple(file for file in files.values() if file.inside not in strays),
         strays=tuple(file for file in tree.strays if file.inside in strays),
         passed_over=tree.passed_over - read,
+        mentions=tuple(_unapplied(tree, tables, files, known)),
     )
 
 
-def _declared(tree: ImageTree, reader: TableReader, notes: list[str]) -> Iterator[Table]:
+def _unapplied(
+    tree: ImageTree, tables: Sequence[Table], files: _Entries, known: _Known
+) -> Iterator[Mention]:
+    """Yields what names patients, or may, and could be about images that have not got theirs."""
+    named = (table.named for table, column in known.patients if not is_of_a_patient(column))
+    listed = set[Inside]().union(*named)
+    if all(file.inside in listed or files[file.inside].is_test for file in tree.files):
+        return
+    for table in tables:  # its header tells more than its first bytes did
+        kind = patient_header(table.others.values())
+        column = next((s for s in table.others.values() if kind.fullmatch(column_key(s))), "")
+        column = next((name for one, name in known.patients if one is table), column)
+        is_whole = all(table.images) and any(one is table for one, _ in known.patients)
+        if column and not is_whole:
+            yield Mention(table.files[0], column)
+        rows = [files[images[0].inside] if images else None for images in table.images]
+        classes = [(file.label or "".join(file.others[:1])) if file else "" for file in rows]
+        for n, name in () if tree.rules.patient_column else table.others.items():
+            is_free = not is_of_a_patient(name) and (not column or is_of_a_patient(column))
+            if is_free and _columns.may_hold_patients(name, table.columns[n], classes):
+                yield Mention(table.files[0], name, is_certain=False)
+    parsed = {inside for table in tables for inside in table.files}
+    yield from (one for one in tree.mentions if one.inside not in parsed)
+
+
+def _declared(
+    tree: ImageTree, reader: TableReader, given: tuple[Inside, bytes] | None, notes: list[str]
+) -> Iterator[Table]:
     """Yields the table that `site.labels` names, or else those with names like `labels.csv`."""
-    rules, chosen = tree.rules, tree.tables
-    if rules.labels is not None:
-        chosen = (_given(tree.root, rules.labels),)
-    for inside, content in chosen:
+    rules = tree.rules
+    for inside, content in [given] if given else tree.tables:
         try:
             if table := reader.read(inside, content):
                 yield table
@@ -129,20 +155,14 @@ def _declared(tree: ImageTree, reader: TableReader, notes: list[str]) -> Iterato
                 raise
             notes.append(f"warning: the table is ignored, and subfolders are used: {error}")
         except DataError as error:
-            _check_no_patients(rules, content, error)
+            _check_no_patients(tree, inside, error)
             raise
 
 
-def _check_no_patients(rules: Rules, content: bytes, error: DataError) -> None:
-    """Raises the `error` of an unreadable table as a `ChoiceError` if it may list patients.
-
-    Without them, each image would count as a patient.
-    """
-    head = content[:_HEAD_BYTES].replace(b"\0", b"").decode("ascii", "ignore")
-    cells = dict(enumerate(re.split(r"[,;|\t\r\n]", head)))
-    kind, given = _columns.patient_header(cells), rules.patient_column
-    has_patients = bool(given) or any(kind.fullmatch(column_key(cell)) for cell in cells.values())
-    if _error_kind(rules, None, has_patients=has_patients) is ChoiceError:
+def _check_no_patients(tree: ImageTree, inside: Inside, error: DataError) -> None:
+    """Raises the `error` of an unreadable table as a `ChoiceError` if it names patients."""
+    has_patients = bool(tree.rules.patient_column) or any(m.inside == inside for m in tree.mentions)
+    if _error_kind(tree.rules, None, has_patients=has_patients) is ChoiceError:
         raise ChoiceError(**error.fields) from None
 
 
@@ -169,9 +189,6 @@ def _found(
             if rules.split == "auto" and is_list_name(inside[-1]) and side_of(inside[-1]):
                 hint = "it may list test images, so correct it, or leave it out with `site.skip`"
                 raise ChoiceError(**error.fields | {"hint": hint}) from None
-            stems = (Path(file.inside[-1]).stem for file in evenly_spaced(tree.files, _PROBED))
-            if any(os.fsencode(stem) in content for stem in stems):
-                _check_no_patients(rules, content, error)
             notes.append(f"warning: the table is ignored: {error}")
 
 
@@ -295,6 +312,8 @@ def _applied(
             patient=_patient_of(file, entry),
             is_test=file.is_test if entry.is_test is None else entry.is_test,
         )
+    if roles.patient is not None:
+        known.patients.append((table, table.header[roles.patient]))
     if roles.label is not None and not roles.is_filling:
         known.source = known.source or table
     return True
@@ -331,7 +350,7 @@ def _patient_of(*entries: ImageEntry) -> str:
 def _partial_roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
     """Takes no classes from a table of a few images, since they would cost the others."""
     split, is_used = _split(table, known, notes)
-    kind = _columns.patient_header(table.others)
+    kind = patient_header(table.others.values())
     patient = next((n for n, s in table.others.items() if kind.fullmatch(column_key(s))), None)
     if split is None and patient is None and not (known.source or known.folders):
         notes.append(
@@ -347,7 +366,7 @@ def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
     split, has_split = _split(table, known, notes)
     try:
         if not known.is_elsewhere(given := rules.patient_column, others):
-            kind = _columns.patient_header(others)
+            kind = patient_header(others.values())
             patient = _columns.named_column(others, kind, given, "site.patient_column", table.at)
     except DataError as error:
         raise _error_kind(table.rules, split, has_patients=True)(**error.fields) from None
@@ -358,14 +377,6 @@ def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
             roles = roles._replace(label=filling, is_filling=True)
         elif not known.is_elsewhere(rules.label_column, others):
             roles = roles._replace(label=_label(table, others, patient, known, notes))
-    rest = {n: name for n, name in others.items() if n != roles.label}
-    is_open = roles.label is not None and patient is None
-    if (
-        is_open
-        and not rules.patient_column
-        and (ids := _columns.grouping_column(rest, table.columns))
-    ):
-        notes.append(f"images with one `{ids}` stay together with `site.patient_column={ids}`")
     return roles
 
 
@@ -464,7 +475,7 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
     if patient is not None:
         name = table.others[patient]
         _columns.check_not_merged(table.rules, name, columns[patient], table.at)
-        if _columns.is_of_a_patient(name) and not table.rules.patient_column:
+        if is_of_a_patient(name) and not table.rules.patient_column:
             mark = _columns.OF_A_PATIENT
     for row, (line, files) in enumerate(zip(table.lines, table.images, strict=True)):
         cell = columns[table.place][row]

@@ -408,6 +408,7 @@ def read_fitted(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> F
     images = without_text(path, images, say, shows=wanted.shows_skipped)
     if len(images.files) < IMAGES_MIN:
         raise too_few(path, len(images.files), tree)
+    patients.check_applied(path, images, tree.mentions)
     paths = [file.path for file in images.files]
     labels = [file.label * wanted.rules.needs_labels for file in images.files]
     sequences = sequences_of(paths, images.notes, labels, channel_names(listed.tables))

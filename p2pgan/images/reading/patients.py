@@ -11,9 +11,11 @@ from p2pgan.data.datasets import TEST_MIN
 from p2pgan.errors import DataError
 from p2pgan.images.reading.columns import OF_A_PATIENT
 from p2pgan.images.reading.fitting import FittedImages
+from p2pgan.images.reading.headers import is_of_a_patient
 from p2pgan.images.reading.rules import ChoiceError, Rules
 from p2pgan.images.reading.sequences import sequence_in
-from p2pgan.images.reading.tree import ImageEntry, plain
+from p2pgan.images.reading.side_files import Mention
+from p2pgan.images.reading.tree import ImageEntry, as_text, plain
 from p2pgan.images.reading.words import (
     SYNSET,
     is_filler,
@@ -24,6 +26,7 @@ from p2pgan.images.reading.words import (
     side_of,
     words_of,
 )
+from p2pgan.text.escaping import shell_word
 from p2pgan.text.notes import Say
 from p2pgan.text.wording import names_text
 
@@ -97,6 +100,32 @@ def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> G
     pairs = zip(found.files, names, strict=True)
     names = [name or (_file(file) if loose[file.inside] > 1 else "") for file, name in pairs]
     return Groups(together, names, sources, "file")
+
+
+def check_applied(path: Path, found: FittedImages, mentions: Sequence[Mention]) -> None:
+    """Asks about a file that names patients, if training images have got none.
+
+    Raises:
+        ChoiceError: unless `site.together` says how else the images are grouped.
+    """
+    if not mentions or found.rules.together not in ("auto", "patient"):
+        return
+    inside, column, is_certain = min(mentions, key=lambda one: is_of_a_patient(one.column))
+    lacking = sum(
+        not source or (name.startswith(OF_A_PATIENT) and not is_of_a_patient(column))
+        for file, name, source in zip(found.files, *_by_ids(found, guesses=False), strict=True)
+        if not file.is_test
+    )
+    table = as_text("/".join(inside))
+    if is_certain:
+        message = f"`{table}` has `{column}`, but gives no patient for {lacking:,} images"
+        hint = "list the images' present file names and their patients in a table: `--labels FILE`"
+    else:
+        message = f"cannot tell whether the column `{column}` of `{table}` holds patients"
+        hint = f"if it does, use `--set {shell_word(f'site.patient_column={column}')}`"
+    if lacking:
+        hint += "; if no two files are of one patient, use `--set site.together=file`"
+        found.rules.ask(ChoiceError(message=message, at=str(path), hint=hint))
 
 
 Ids = tuple[list[str], list[str]]

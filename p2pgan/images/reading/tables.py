@@ -12,7 +12,8 @@ from typing import Final
 
 from p2pgan.data.archive import refuse_pointer
 from p2pgan.errors import DataError
-from p2pgan.images.reading.columns import FILE, LABEL, PATIENT, column_key, number
+from p2pgan.images.reading.columns import number
+from p2pgan.images.reading.headers import FILE, LABEL, PATIENT, column_key
 from p2pgan.images.reading.rules import ChoiceError, Rules
 from p2pgan.images.reading.tree import ImageEntry, ImageTree, plain
 from p2pgan.images.reading.words import side_of, split_words

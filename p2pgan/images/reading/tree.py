@@ -36,6 +36,7 @@ from p2pgan.files import natural
 from p2pgan.images.reading import dicom, nifti
 from p2pgan.images.reading.decode import SUFFIXES, UNREADABLE
 from p2pgan.images.reading.rules import Rules
+from p2pgan.images.reading.side_files import SIDECARS, Mention, SideFile, mentions, sidecar_table
 from p2pgan.images.reading.words import MASK, common_folders, is_list_name, side_of, speaks_of_tests
 from p2pgan.text.reading import check_size
 from p2pgan.text.wording import names_text
@@ -187,6 +188,8 @@ class ImageTree:
     """The paths of the files whose names say that they may mark test images."""
     pairs: Mapping[tuple[str, ...], tuple[ImageEntry, ...]] = field(default_factory=dict)
     """The masks of each image by its path, in a run that reads them."""
+    mentions: tuple[Mention, ...] = ()
+    """The files that name patients, as long as those are not applied."""
 
     def with_rules(self, **changes: Any) -> ImageTree:
         """Returns this listing, to be read by other `rules` from here on."""
@@ -226,12 +229,14 @@ class _Listing:
     """The patterns of `site.skip` that a file has matched."""
     split_files: list[str] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)
+    side_files: list[SideFile] = field(default_factory=list)
+    mentions: list[Mention] = field(default_factory=list)
 
-    def add(self, file: ImageEntry, head: Callable[[], bytes], read: Callable[[], bytes]) -> None:
+    def add(self, file: ImageEntry, head: Callable[[], bytes], read: Callable[..., bytes]) -> None:
         """Adds a file as an image or a label table, or counts it as skipped.
 
-        `head` returns the file's first bytes, and `read` all of them. DICOM is detected by content,
-        not by name.
+        `head` returns the file's first bytes, and `read` all of them or so many. DICOM is detected
+        by content, not by name.
         """
         name = file.inside[-1]
         suffix, rules = _suffix(name), self.rules
@@ -244,6 +249,7 @@ class _Listing:
         elif _TABLE.fullmatch(name):
             check_size(file.stamp[0], file.path, DataError, NAMED_TABLE_BYTES_MAX)
             self.tables.append((file.inside, read()))
+            self.side_files.append(SideFile(file.inside, read))
         elif (is_volume or suffix in SUFFIXES) and _is_mask(self.rules, file, read):
             self.others["masks"] += 1
             self.masks.append(file)
@@ -258,6 +264,7 @@ class _Listing:
             else:
                 self.others[f"{POINTER}s"] += 1
         elif not dicom.is_dicom(start):
+            self.side_files.append(SideFile(file.inside, read))
             if suffix in _TABLE_SUFFIXES or (suffix == ".txt" and is_list_name(name)):
                 self.texts.append((file, read))
             if suffix in _SPLIT_SUFFIXES and speaks_of_tests(name):
@@ -270,7 +277,20 @@ class _Listing:
         else:
             self.others[DICOM] += 1
 
-    def read_tables(self) -> None:
+    def read_side_files(self) -> None:
+        """Reads what the other files say of the images, and notes those that name patients."""
+        if not self.side_files:
+            return
+        self._read_tables()
+        images, rules = [file.inside for file in self.files], self.rules
+        self.mentions += mentions(self.side_files, images)
+        asked = (rules.label_column, rules.patient_column)
+        content, used = sidecar_table(self.side_files, images, asked)
+        if used:
+            self.other_tables.append((SIDECARS, content))
+            self.others -= Counter(file.suffix for file in used)
+
+    def _read_tables(self) -> None:
         """Reads the files that may describe the images, but none that goes with a single image."""
         if not self.texts:
             return
@@ -329,6 +349,7 @@ class _Listing:
             other_tables=tuple(self.other_tables),
             remarks=(*self.remarks, *warnings),
             split_files=tuple(self.split_files),
+            mentions=tuple(self.mentions),
         )
 
     def _discs_of(self, file: ImageEntry) -> set[tuple[str, ...]]:
@@ -387,7 +408,7 @@ def images_below(rules: Rules, root: Path) -> ImageTree:
         _collect_members(archive, root.relative_to(archive).parts, listing)
     elif root.is_dir():
         _collect(root, (), listing, frozenset())
-        listing.read_tables()
+        listing.read_side_files()
     elif root.is_file():
         is_packed = root.suffix.lower() in (".7z", ".rar", ".zst", ".iso")
         hint = _UNREAD.get(root.suffix.lower(), "give the folder that holds the images")
@@ -428,7 +449,7 @@ def _collect_members(path: Path, folder: tuple[str, ...], listing: _Listing) -> 
             file = ImageEntry(inside[len(folder) :], archive.members[inside].stamp)
             if not any(map(is_hidden, file.inside)):
                 listing.add(file, partial(archive.head, inside), partial(archive.read, inside))
-        listing.read_tables()
+        listing.read_side_files()
         if archive.links:
             listing.others["links in the archive"] = archive.links
 
@@ -473,8 +494,9 @@ def _collect(
         _collect(folder / name, (*inside, name), listing, above)
 
 
-def _content(path: str) -> bytes:
-    return Path(path).read_bytes()
+def _content(path: str, most_bytes: int = -1) -> bytes:
+    with open(path, "rb") as file:
+        return file.read(most_bytes)
 
 
 def _head(path: str) -> bytes:

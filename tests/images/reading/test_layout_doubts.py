@@ -241,10 +241,11 @@ def test_a_table_names_its_groups_and_a_folder_of_copies(root, rng):
     fill(root, rng, "all_part_1/x{}.png", "all_part_2/y{}.png")
     rows = (f"{x}{n // 2},{x}{n},{'ab'[n % 2]}" for x in "xy" for n in range(10))
     text(root / "about.csv", "plant_id,image_id,dx", *rows)
-    said = Read(root).said
-    assert ("`site.patient_column=plant_id`" in said, "are patients" in said) == (True, False)
+    with pytest.raises(DataError, match=r"site\.patient_column=plant_id"):
+        Read(root)
+    assert "are patients" not in Read(root, **{"site.patient_column": "plant_id"}).said
     fill(root, rng, "copy_part_1/x{}.png", "copy_part_2/y{}.png")
-    assert "`site.skip` leaves out copies" in Read(root).warnings
+    assert "`site.skip` leaves out copies" in Read(root, **{"site.together": "file"}).warnings
 
 
 def test_a_test_folder_that_cannot_be_read_is_named(root, rng):
