@@ -15,11 +15,10 @@ from p2pgan.daemon.start.servers import WHY, server_defaults
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import P2PGanError
-from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.paths import PathLike, data_dir, temporary
 from p2pgan.plan.components import Clock
-from p2pgan.plan.gathering import with_model
+from p2pgan.plan.implied import with_batch, with_model
 from p2pgan.request.planning import Daemon, Request, choose_settings, plan_run
 from p2pgan.request.sources import Sources
 from p2pgan.text.notes import Say, unheard
@@ -102,8 +101,7 @@ def _warnings(say: Say) -> Say:
 
 def _without_images(config: RunConfig) -> RunConfig:
     """Returns `config` with the model, batch and period that it gets whatever its images are."""
-    config = with_model(config)
-    values = {"batch_size": config.batch_size or model(config.model or "").batch_size}
-    if config.exchange_epochs is None:
-        values["exchange_every"] = config.exchange_every or algorithm(config.algorithm).usual_period
-    return with_settings(config, values)
+    config = with_batch(with_model(config))
+    if config.exchange_epochs is not None or config.exchange_every:
+        return config
+    return with_settings(config, {"exchange_every": algorithm(config.algorithm).usual_period})

@@ -1,72 +1,57 @@
-"""Checks a run's settings, gathers its images, and deals them out to the nodes of its overlay."""
+"""Takes a run's settings one way: from the given ones, by the facts, to the resolved ones.
+
+    given ──_checked──▶ asked ──gathered──▶ facts ──_resolved──▶ the plan's settings
+
+The settings are checked twice: as they are asked, so that no image is read in vain, and as they are
+resolved.
+"""
 
 import secrets
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 
 import msgspec
 import numpy as np
 
-from p2pgan import image_product
 from p2pgan.config.image_form import ratio_of
 from p2pgan.config.model_kind import model_kind
-from p2pgan.config.run import RunConfig, asks_for_limit
-from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE, RANDOM
+from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.config.values import check
-from p2pgan.data.benchmarks.read import MissingDataError
-from p2pgan.data.datasets import OWN, Dataset, RunImages, Split, has_own, kind_of
-from p2pgan.data.partition import check_shards, partition
+from p2pgan.data.datasets import OWN, Dataset, Split, has_own
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.losses import loss
 from p2pgan.gan.model import Model
-from p2pgan.gan.models import USUAL_MODEL, fitting_model, model
+from p2pgan.gan.models import model
 from p2pgan.guarantee import check_unit
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.resolve import is_family
 from p2pgan.pixels import Indices
 from p2pgan.plan import compatibility
 from p2pgan.plan.batches import PrivacyCost, over_budget, with_noise
-from p2pgan.plan.compatibility import of_coordinator_without_images, refuse
-from p2pgan.plan.components import Choices, Clock
-from p2pgan.plan.images import (
-    by_node,
-    check_small,
-    drawn_by_content,
-    for_scores,
-    named,
-    numbered,
-    resizes_built_in,
-    shared_images,
-    site_names,
-    with_plan,
-    without_images,
-)
+from p2pgan.plan.components import Clock
+from p2pgan.plan.facts import Facts, gathered
+from p2pgan.plan.facts import check_images as check_images
+from p2pgan.plan.facts import with_worker as with_worker
+from p2pgan.plan.implied import declared_classes, with_batch
+from p2pgan.plan.implied import with_model as with_model
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import with_schedule
-from p2pgan.plan.own_step import completed, plan_class, streams_of
-from p2pgan.plan.plan import classes_of, model_of, overlay_of
+from p2pgan.plan.own_step import plan_class, streams_of
+from p2pgan.plan.plan import model_of
 from p2pgan.plan.reading import (
     can_stretch,
     check_apart,
     check_masks,
     has_secrets,
-    held_images,
-    patient_limit,
-    with_masks,
 )
 from p2pgan.plan.systems import system_of
 from p2pgan.plan.validation import (
     check_buffer,
-    check_enough,
-    check_fits,
     check_privacy,
     check_settings,
 )
-from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.notes import Say, unheard
 
 
@@ -80,29 +65,20 @@ def on_cpu(
     stored: Sequence[Split] | None = None,
 ) -> LoadedPlan:
     """Checks the settings, and returns the run with its images, before it is given a device."""
-    chosen = algorithm(config.algorithm)
-    asked = config = _before_reading(config, clock)
-    if is_coordinator and chosen.has_coordinator:
-        config, overlay, images = _for_coordinator(config, chosen, data_dir, say)
-    else:
-        config, overlay, images = _gathered(config, chosen, data_dir, say, stored)
-    config, chosen = with_schedule(config, chosen, overlay)
-    pair = model_of(config)
-    shards = [training for training, _ in images.sites.values()]
-    resolved = _on_overlay(config, chosen, overlay, shards, clock)
-    if config.privacy.is_on:
-        resolved = _with_privacy(resolved, pair, images.dataset, shards)
-    if has_secrets(config) and config.uses_labels and not _with_classes(asked).classes:
-        choices = tuple(dict.fromkeys([*config.privacy.from_images, "classes"]))
-        privacy = msgspec.structs.replace(resolved.privacy, from_images=choices)
-        resolved = msgspec.structs.replace(resolved, privacy=privacy)
+    asked = _checked(config, clock)
+    facts = gathered(asked, data_dir, say, stored, is_coordinator=is_coordinator)
+    overlay, images = facts.overlay, facts.images
+    shards = {node: training for node, (training, _) in images.sites.items()}
+    config, chosen, pair = _resolved(_of_facts(asked, facts), overlay, [*shards.values()], clock)
+    if config.privacy.is_on and shards:
+        config = _with_privacy(config, images.dataset, [*shards.values()])
     return plan_class(pair)(
-        resolved,
+        config,
         chosen,
         overlay,
         pair,
         images.dataset,
-        {node: training for node, (training, _) in images.sites.items()},
+        shards,
         images.whole,
         tests={node: tests for node, (_, tests) in images.sites.items() if tests is not None},
         own_classes=images.classes,
@@ -111,62 +87,60 @@ def on_cpu(
     )
 
 
-def _before_reading(config: RunConfig, clock: Clock | None) -> RunConfig:
+def check_without_images(config: RunConfig, shards: list[Indices]) -> None:
+    """Raises what `prepare` would for the settings of daemons with such shards of any images."""
+    asked = _checked(config, "daemons")
+    if has_own(asked):
+        check_apart(asked)
+    _resolved(asked, system_of(asked).overlay(), shards, "daemons")
+
+
+def _checked(config: RunConfig, clock: Clock | None) -> RunConfig:
     """Returns `config` with its model and batch, after the checks that need nothing else."""
     loss(config.train.loss)
-    config = with_model(config)
-    check_masks(config)
-    pair = model(config.model or "")
-    side = pair.image_shape[-1]
+    implied = with_model(config)
+    check_masks(implied)
+    side = model(implied.model or "").image_shape[-1]
     check(config.size in (None, side), "size", f"{side}, the image size of the model", config.size)
     aspect, expected = config.site.aspect, "`1:1`, unless a built-in generator learns your images"
-    check(ratio_of(aspect) == 1 or can_stretch(config), "site.aspect", expected, aspect)
-    compatibility.check(config, clock)
-    return msgspec.structs.replace(config, batch_size=config.batch_size or pair.batch_size)
+    check(ratio_of(aspect) == 1 or can_stretch(implied), "site.aspect", expected, aspect)
+    compatibility.check(implied, clock)
+    return with_batch(implied)
 
 
-def _on_overlay(
-    config: RunConfig,
-    chosen: Algorithm,
-    overlay: Overlay,
-    shards: list[Indices],
-    clock: Clock | None,
-) -> RunConfig:
-    """Checks the settings against the overlay and the shards, and fills in the open ones."""
-    pair, batch_size = model_of(config), config.batch_size or 1
+def _of_facts(config: RunConfig, facts: Facts) -> RunConfig:
+    """Returns `config` with what its images have told, and without the path of a node's own."""
+    site = msgspec.structs.replace(config.site, plan=facts.images.plan or config.site.plan)
+    privacy = config.privacy
+    if has_secrets(config) and config.uses_labels and not declared_classes(config):
+        choices = tuple(dict.fromkeys([*privacy.from_images, "classes"]))
+        privacy = msgspec.structs.replace(privacy, from_images=choices)
+    return msgspec.structs.replace(
+        config, data=None, dataset=facts.source, classes=facts.classes, site=site, privacy=privacy
+    )
+
+
+def _resolved(
+    config: RunConfig, overlay: Overlay, shards: list[Indices], clock: Clock | None
+) -> tuple[RunConfig, Algorithm, Model]:
+    """Fills in what follows from the overlay and the shards, and checks the result."""
+    config, chosen = with_schedule(config, algorithm(config.algorithm), overlay)
+    pair = model_of(config)
     check_settings(config, chosen, pair, overlay, shards)
-    resolved = msgspec.structs.replace(
+    config = msgspec.structs.replace(
         config,
         nodes=len(overlay.nodes),
-        exchange_every=_exchange_every(config, batch_size, shards),
+        exchange_every=_exchange_every(config, config.batch_size or 1, shards),
         exchange_epochs=None,
         train=_resolved_training(config, chosen, pair),
     )
-    compatibility.check(resolved, clock, chosen)
-    check_buffer(resolved, chosen)
+    compatibility.check(config, clock, chosen)
+    check_buffer(config, chosen)
     if pair.kind.slots and not chosen.is_pooled:
         _check_room(pair, len(overlay.nodes), chosen)
-    return resolved
-
-
-def check_without_images(config: RunConfig, shards: list[Indices]) -> None:
-    """Raises what `prepare` would for the settings of daemons with such shards of any images."""
-    config, chosen = _before_reading(config, "daemons"), algorithm(config.algorithm)
-    if has_own(config):
-        check_apart(config)
-    overlay = overlay_of(config, chosen)
-    config, chosen = with_schedule(config, chosen, overlay)
-    config = _on_overlay(config, chosen, overlay, shards, "daemons")
     if config.privacy.is_on:
-        check_privacy(config, model_of(config))
-
-
-def check_images(config: RunConfig, data_dir: Path) -> None:
-    """Reads and splits a run's images in silence, and raises what `prepare` would for them."""
-    config = with_model(config)
-    batch_size = config.batch_size or model(config.model or "").batch_size
-    config = msgspec.structs.replace(config, batch_size=batch_size)
-    _gathered(config, algorithm(config.algorithm), data_dir, unheard)
+        check_privacy(config, pair)
+    return config, chosen, pair
 
 
 def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> TrainConfig:
@@ -191,17 +165,8 @@ def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> Tra
     return train
 
 
-def _with_privacy(
-    config: RunConfig, pair: Model, data: Dataset, shards: list[Indices]
-) -> RunConfig:
-    """Checks the differential-privacy settings, and converts a target ε to a noise level.
-
-    The noise is set for the smallest of `shards`, which hold each node's image indices. Without
-    shards, as at a coordinator, `config` is returned unchanged.
-    """
-    check_privacy(config, pair)
-    if not shards:
-        return config
+def _with_privacy(config: RunConfig, data: Dataset, shards: list[Indices]) -> RunConfig:
+    """Converts a target ε to the noise that the smallest of `shards` needs, within the budget."""
     check_unit(config, data)
     units, batch = min(len(np.unique(data.patients_of(one))) for one in shards), config.batch_size
     check(
@@ -236,236 +201,6 @@ def _check_room(pair: Model, nodes: int, chosen: Algorithm) -> None:
             at="model",
             hint=f"use the model `{pair.kind.with_slots(nodes).name}`",
         )
-
-
-def with_model(config: RunConfig) -> RunConfig:
-    """Returns the configuration with `model` set, and conditional if the generator takes labels.
-
-    Raises:
-        ConfigError: if the model is unknown, or a user's model does not fit the images in memory.
-    """
-    config, given = with_masks(config), held_images(config)
-    kind = OWN if config.data is not None else kind_of(config.dataset)
-    pair = model(
-        config.model or (USUAL_MODEL[kind] if given is None else fitting_model(given.shapes))
-    )
-    if pair.completion is not None and not pair.step:
-        pair = completed(pair, config)
-    if pair.objective is not None:
-        named = config.score.scorer
-        check(
-            named in (None, *OF_SINGLE),
-            "score.scorer",
-            "no scorer (a single network is scored by its loss)",
-            named,
-        )
-        scorer = ACCURACY if pair.objective.classifies else LOSS
-        score = msgspec.structs.replace(config.score, scorer=scorer)
-        return msgspec.structs.replace(config, model=pair.name, score=score)
-    if given is not None and pair.outline and (others := given.shapes - {pair.image_shape}):
-        raise ConfigError(
-            message=f"the generator makes images of shape {pair.image_shape}, but those in `data` "
-            f"have shape {min(others)}",
-            at=pair.place,
-            hint="resize the images or, if the output is flat, set `image_shape` in `p2pgan.Model`",
-        )
-    conditional = config.train.conditional or pair.needs_labels
-    train = msgspec.structs.replace(config.train, conditional=conditional)
-    config = msgspec.structs.replace(config, model=pair.name, train=train)
-    if config.score.scorer is None and resizes_built_in(config):  # its own takes only its shape
-        score = msgspec.structs.replace(config.score, scorer=RANDOM)
-        return msgspec.structs.replace(config, score=score)
-    return config
-
-
-def _with_classes(config: RunConfig) -> RunConfig:
-    """Returns `config` with `classes` filled in from the overlay file or the user's model.
-
-    If a node's labels are numbers, the model gives the class count, because the node may lack
-    images of some classes.
-    """
-    classes = config.classes or classes_of(config.overlay)
-    given, pair = held_images(config), model(config.model or "")
-    is_numbered = config.data is not None and given is not None and given.is_numbered
-    if not classes and is_numbered and pair.outline and config.train.conditional:
-        classes = tuple(map(str, range(pair.classes)))
-    return msgspec.structs.replace(config, classes=classes)
-
-
-Gathered = tuple[RunConfig, Overlay, RunImages]
-"""The configuration with its image-dependent keys set, the overlay, and every node's images."""
-
-
-def _gathered(
-    config: RunConfig,
-    chosen: Algorithm,
-    data_dir: Path,
-    say: Say,
-    stored: Sequence[Split] | None = None,
-) -> Gathered:
-    """Loads the images of all nodes, from their own data sets or from a common one."""
-    if has_own(config):
-        return _from_own(config, chosen, say, stored)
-    return _from_shared(config, chosen, data_dir, say, stored)
-
-
-def _from_shared(
-    config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say, stored: Sequence[Split] | None
-) -> Gathered:
-    """Loads one data set and splits it into a shard for each node."""
-    pair = model_of(config)
-    images = shared_images(config, pair.image_shape, data_dir, say, stored)
-    config = with_plan(config, images)
-    names = images.classes
-    if pair.kind.is_site_model and not config.classes:  # only reading a file tells its classes
-        names = names or images.dataset.class_names
-    if config.train.conditional and names:
-        config = msgspec.structs.replace(config, classes=names)
-        pair = model_of(config)
-    elif config.train.conditional and pair.outline:
-        pair = pair.with_classes(images.dataset.classes)
-    assert config.batch_size is not None
-    check_fits(pair, images.dataset, config, config.batch_size)
-    is_blind = config.partition.partition(":")[0] in ("iid", "quantity")
-    expected = "`iid` or `quantity:ALPHA`, since the data have no classes to split by"
-    check(is_blind or images.dataset.targets is None, "--partition", expected, config.partition)
-    fewest = _fewest_images(config, pair)
-    check_enough(config, images.dataset, fewest)
-    overlay = overlay_of(config, chosen)
-    rng = stream(config.seed, EVERYONE, "partition")
-    shards = partition(system_of(config).partition, images.dataset.labels, len(overlay.nodes), rng)
-    if has_secrets(config):
-        shards = _private_shards(config, images.dataset, len(shards))
-    check_shards(shards, fewest, overlay.nodes)
-    sites = {node: (shard, None) for node, shard in zip(overlay.nodes, shards, strict=True)}
-    images = _protected(config, replace(images, sites=sites), say)
-    check_shards([shard for shard, _ in images.sites.values()], fewest, overlay.nodes)
-    return config, overlay, images
-
-
-def _private_shards(config: RunConfig, data: Dataset, count: int) -> list[Indices]:
-    """Deals whole patients to `count` nodes, each without regard to the other patients."""
-    if (config.partition, config.images) != ("iid", None):
-        raise ConfigError(
-            message="with differential privacy, a folder that is split among nodes cannot use "
-            "`partition` or `images`, as one image could affect others' shards",
-            at=config.dataset,
-            hint="give each node its own subfolder, and use `--dataset sites:PATH`",
-        )
-    draws = drawn_by_content(data.images, b"shard")
-    patients = data.patients_of(np.arange(len(draws)))
-    lowest = np.ones(patients.max() + 1)
-    np.minimum.at(lowest, patients, draws)
-    sizes = np.bincount(patients)[patients]
-    # The lowest of n uniform draws becomes uniform again, so that large patients spread out too.
-    draws = np.where(sizes > 1, 1 - (1 - lowest[patients]) ** sizes, draws)
-    places = np.minimum((draws * count).astype(int), count - 1)
-    return [np.flatnonzero(places == place) for place in range(count)]
-
-
-def _fewest_images(config: RunConfig, pair: Model) -> int:
-    """Returns the smallest batch that a node's share of a data set must be able to fill.
-
-    A `joint-` model may repeat images in a batch, so its large batch needs no larger share.
-    """
-    batch_size = config.batch_size or pair.batch_size
-    return min(batch_size, pair.batch_size) if pair.kind.traits.has_large_batch else batch_size
-
-
-def _from_own(
-    config: RunConfig, chosen: Algorithm, say: Say, stored: Sequence[Split] | None
-) -> Gathered:
-    """Loads a separate data set for each node; returns the settings, overlay and images."""
-    batch_size = config.batch_size or 1
-    config = _with_classes(config)
-    images = image_product.own_images(config, model(config.model or "").image_shape, say, stored)
-    images = _for_outputs(config, images)
-    if images.sites and config.nodes is None and is_family(config.overlay):
-        config = msgspec.structs.replace(config, nodes=len(images.sites))
-    overlay = overlay_of(config, chosen)
-    images = replace(images, sites=system_of(config).separate_sites(images.sites))
-    images = by_node(images, overlay.nodes, at=config.dataset)
-    config = named(config, images, say)
-    check_fits(model_of(config), images.dataset, config, batch_size)
-    images = _protected(config, images, say)
-    # A time limit may yet take back a large batch, so the warning goes by the small one.
-    smallest = msgspec.structs.replace(config, batch_size=_fewest_images(config, model_of(config)))
-    check_small(smallest, {node: shard for node, (shard, _) in images.sites.items()}, say)
-    return config, overlay, images
-
-
-def _protected(config: RunConfig, images: RunImages, say: Say) -> RunImages:
-    """Returns `images` with only those in each shard that `site.min_patients` lets it train on."""
-    if patient_limit(config) == 1 and not (asks_for_limit(config) or model_of(config).sites):
-        return images
-    nodes = tuple(images.sites)
-    is_alone = config.dataset == OWN or len(nodes) == 1
-    names = dict.fromkeys(nodes, "") if is_alone else site_names(config, nodes)
-    shards = {names[node]: shard for node, (shard, _) in images.sites.items()}
-    classes = images.classes or config.classes or images.dataset.class_names
-    kept = image_product.protected(config, images.dataset, shards, classes, say)
-    sites = {node: (kept[names[node]], tests) for node, (_, tests) in images.sites.items()}
-    return replace(images, sites=sites)
-
-
-def _for_outputs(config: RunConfig, images: RunImages) -> RunImages:
-    objective = model(config.model or "").objective
-    if objective is None or not objective.classifies or config.classes:
-        return images
-    if not len(images.dataset.images):  # a coordinator without class names assumes numbered classes
-        return replace(images, classes=tuple(map(str, range(objective.outputs[0]))))
-    return numbered(images, objective.outputs[0])
-
-
-def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
-    """Loads a coordinator's test images, if there are any. It needs no training images."""
-    shape = model(config.model or "").image_shape
-    if has_own(config):
-        config = _with_classes(config)
-        images = _for_outputs(config, for_scores(config, shape, say))
-        config = msgspec.structs.replace(named(config, images, say), dataset=OWN)
-    else:
-        try:
-            return _from_shared(config, chosen, data_dir, say, None)
-        except MissingDataError as error:
-            say(f"this coordinator does not score: {error.message or error.got}, at {error.at}")
-            images = without_images(kind_of(config.dataset), shape)
-    overlay = overlay_of(config, chosen)
-    run = Choices(config, chosen)
-    refuse(of_coordinator_without_images(run), run)
-    check_fits(model_of(config), images.dataset, config, config.batch_size or 1)
-    return config, overlay, images
-
-
-def with_worker(plan: LoadedPlan, node: str, since: int) -> LoadedPlan:
-    """Returns `plan` with training images for a worker that joined after the start.
-
-    A worker with its own images keeps them. Otherwise the data set is split again for the larger
-    number of workers, and the new worker takes the last shard, which overlaps the others' shards.
-
-    Args:
-        plan: the plan as the run began.
-        node: the id of the new worker.
-        since: 1 for the first worker that joined late, 2 for the second, and so on.
-    Raises:
-        DataError: if the shard has less than a batch.
-    """
-    if node in plan.shards:
-        return plan
-    config, shards, tests = plan.config, dict(plan.shards), dict(plan.tests)
-    if config.dataset == OWN:
-        first = plan.nodes[0]  # all have the images of this process
-        shards[node], tests[node] = shards[first], tests[first]
-    else:
-        rng = stream(config.seed, EVERYONE, "partition")
-        count = len(plan.nodes) + since
-        last = partition(config.partition, plan.dataset.labels, count, rng)[-1]
-        if patient_limit(config) > 1:
-            kept = image_product.protected(config, plan.dataset, {node: last}, (), unheard)
-            last = kept[node]
-        check_shards([last], _fewest_images(config, plan.model), [node])
-        shards[node] = last
-    return replace(plan, shards=shards, tests=tests)
 
 
 def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndarray]) -> int:

@@ -10,7 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-import msgspec
 import numpy as np
 
 from p2pgan import image_product
@@ -135,12 +134,6 @@ def without_images(
     return RunImages(nothing, nothing, classes)
 
 
-def with_plan(config: RunConfig, images: RunImages) -> RunConfig:
-    """Returns `config` with the plan by which `images` were read, so that the run stores it."""
-    site = msgspec.structs.replace(config.site, plan=images.plan or config.site.plan)
-    return msgspec.structs.replace(config, site=site)
-
-
 def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
     """Returns `images` with each site's data assigned to one node of the overlay.
 
@@ -190,34 +183,20 @@ def numbered(images: RunImages, outputs: int) -> RunImages:
     return replace(images, dataset=data, whole=data, classes=tuple(map(str, range(outputs))))
 
 
-def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
-    """Returns `config` in the form that may be shared with other nodes.
-
-    The private `data` path is removed, and `classes` is filled in from `images` if training uses
-    labels.
-    """
-    if config.data is not None and config.uses_labels and not config.classes:
-        names = ", ".join(f"`{name}`" for name in images.classes)
-        say(f"the class names are sent to other nodes, so that all use the same classes: {names}")
+def source_of(config: RunConfig) -> str:
+    """Returns `dataset` with the absolute paths of all sites, or `own` for one node's images."""
     kind, _, path = config.dataset.partition(":")
-    place = path if is_held(path) else Path(path).expanduser().absolute()
-    if path.endswith(SITE_SEPARATOR):
-        place = "".join(
-            f"{each.absolute()}{SITE_SEPARATOR}"
-            for _, each in image_product.site_places(Path(path))
-        )
-    dataset = f"{SITES}:{place}" if kind == SITES else OWN
-    if config.data is not None and images.plan and config.site.plan is None:
-        say(f"to read their images alike, other nodes need `--set site.plan='{images.plan}'`")
-    return msgspec.structs.replace(
-        with_plan(config, images),
-        data=None,
-        dataset=OWN if config.data is not None else dataset,
-        classes=images.classes if config.uses_labels else config.classes,
-    )
+    if config.data is not None or kind == OWN:
+        return OWN
+    if kind != SITES or is_held(path):
+        return config.dataset
+    if not path.endswith(SITE_SEPARATOR):
+        return f"{SITES}:{Path(path).expanduser().absolute()}"
+    places = (place.absolute() for _, place in image_product.site_places(Path(path)))
+    return f"{SITES}:" + "".join(f"{place}{SITE_SEPARATOR}" for place in places)
 
 
-def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> None:
+def check_small(config: RunConfig, shards: Mapping[str, Indices], batch: int, say: Say) -> None:
     """Warns through `say` about nodes with very few training images.
 
     A node has too few if a discriminator would memorize them, or if they do not fill a batch.
@@ -225,8 +204,8 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
     Raises:
         DataError: if a node has less than one batch and differential privacy is on.
     """
-    batch, is_alone = config.batch_size or 1, kind_of(config.dataset) == OWN
-    names = site_names(config, tuple(shards))
+    is_alone = source_of(config) == OWN
+    names = {} if is_alone else site_names(config, tuple(shards))
     for node, shard in [*shards.items()][: 1 if is_alone else None]:
         whose = "" if is_alone else f" of `{names[node]}`"
         if task_of(config.model) == "own":  # the shard holds only a sample of a task's examples
@@ -257,7 +236,7 @@ def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:
     """Returns the name of each node's site, or the node's id if the site has no name."""
     kind, _, path = config.dataset.partition(":")
     names = (
-        [name for name, _ in image_product.site_places(Path(path))]
+        [name for name, _ in image_product.site_places(Path(path).expanduser())]
         if kind == SITES and not is_held(path)
         else []
     )

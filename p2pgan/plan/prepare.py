@@ -37,7 +37,7 @@ def prepare(
         is_coordinator: whether this process is a coordinator, which needs no images.
         clock: how the nodes will be run, such as `lockstep`; `None` if nothing will be trained.
         _training: how many nodes this process trains, for which a GPU must have room. By default
-            it is one for a daemon, and else all.
+            it is one under `torchrun`, and else all.
     Raises:
         ConfigError, OverlayError, DataError: if the configuration cannot be run.
     """
@@ -68,7 +68,7 @@ def _tried(plan: LoadedPlan, say: Say, clock: Clock | None, training: int | None
     elif pair.outline:
         plan = task_trial.for_modules(plan)
     if training is None:
-        training = 1 if clock in ("daemons", "torchrun") else len(shards)
+        training = 1 if clock == "torchrun" else len(shards)
     if training and shards and is_tried_for_room(config, plan.device):
         plan = device_check.with_room(plan, training)
     if plan.scoring.can_score and pair.objective is None:

@@ -25,7 +25,7 @@ from p2pgan.plan import compatibility
 from p2pgan.plan.compatibility import Conflict
 from p2pgan.plan.components import Choices, Clock
 from p2pgan.plan.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found
-from p2pgan.plan.gathering import check_images
+from p2pgan.plan.facts import check_images
 from p2pgan.plan.inheritance import (
     check_fits,
     earlier_config,

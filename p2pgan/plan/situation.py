@@ -24,7 +24,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
-from p2pgan.plan.gathering import with_model
+from p2pgan.plan.implied import with_model
 from p2pgan.plan.inheritance import earlier_config
 from p2pgan.plan.placement import device_of
 from p2pgan.plan.systems import system_of

@@ -26,7 +26,7 @@ from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.coordinator import batch_count
 from p2pgan.mixing.robust import aggregator, check_rows, rows_min
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.compatibility import check, conflicts
+from p2pgan.plan.compatibility import conflicts
 from p2pgan.plan.components import Clock
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_step import check_examples
@@ -181,7 +181,6 @@ def check_judges(config: RunConfig, overlay: Overlay, shards: Sequence[np.ndarra
 
 def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
     """Rejects secure aggregation (`fl.secure`) with too few workers per round to hide updates."""
-    check(config, None, chosen)
     made_of = system_of(config, chosen).round_nodes(workers)
     if config.fl.secure and made_of < MASKED_MIN:
         raise ConfigError(
@@ -194,7 +193,6 @@ def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
 
 def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int) -> None:
     """Refuses MD-GAN settings that do not fit the number of workers, the model or the batch."""
-    check(config, None, ALGORITHMS["md-gan"])
     discriminators = config.md.discriminators or workers
     if discriminators > workers:
         raise ConfigError(
@@ -255,7 +253,6 @@ def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
 
     The check applies only to runs that combine several discriminators' logits image by image.
     """
-    check(config, None, chosen)
     if chosen.reads("judges.asked"):
         where, others = f"`{chosen.name}`", []
     elif chosen.reads("judges.rule") and config.judges.rule != "mean":
@@ -271,7 +268,6 @@ def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
 
 def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
     """Rejects a robust aggregation rule if the coordinator gets too few updates for it to work."""
-    check(config, None, chosen)
     quorum = system_of(config, chosen).quorum(nodes)
     shares_batches = chosen.is_split and not model_kind(config.model).traits.has_batch_per_worker
     if quorum:
@@ -297,7 +293,6 @@ def _robust_rules(config: RunConfig) -> dict[str, str]:
 
 def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) -> None:
     """Checks that the simulated attackers are nodes of the run, and that one node stays honest."""
-    check(config, None, chosen)
     attack = config.attack
     if attack.kind == "none" or not chosen.reads("attack.kind"):
         return
@@ -313,7 +308,6 @@ def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) ->
 
 def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> None:
     """Rejects a robust aggregation rule that needs more networks than a peer gets per round."""
-    check(config, None, chosen)
     if not chosen.reads("exchange.fanout"):
         return
     exchange, degree = config.exchange, max(map(len, overlay.neighbor_indices()))
@@ -369,7 +363,6 @@ def check_privacy(config: RunConfig, pair: Model) -> None:
 
     It also checks that Opacus is installed.
     """
-    check(config, None)
     if pair.kind.traits.is_private:
         return
     check_library()

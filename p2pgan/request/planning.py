@@ -24,7 +24,7 @@ from p2pgan.paths import data_dir
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import on_one_machine, overlay_properties
-from p2pgan.plan.gathering import with_model, with_worker
+from p2pgan.plan.facts import with_worker
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.prepare import prepare, prepare_all
@@ -141,7 +141,6 @@ def plan_run(
         check_clock(request.config, "lockstep" if clock == "torchrun" else clock)
     chosen = choose_settings(request, say)
     config = daemon.agreed(chosen.config) if daemon else chosen.config
-    compatibility.check(with_model(config), clock)
     if line := request.sources.unread(config, clock):
         say(line)
     if (start_s is not None or request.is_processor_time) and is_instant(config):
@@ -215,10 +214,10 @@ def prepared(
     """Reads the images of a run whose settings are chosen, and checks it against its clock."""
     if daemon is not None:
         is_hub = daemon.node == COORDINATOR
-        plan = prepare(config, data_dir(), say, is_coordinator=is_hub, clock=clock)
+        plan = prepare(config, data_dir(), say, is_coordinator=is_hub, clock=clock, _training=1)
         return with_worker(plan, daemon.node, daemon.since) if daemon.since else plan
     if clock == "daemons":
-        return prepare_all(config, data_dir(), say)
+        return prepare_all(config, data_dir(), say, clock)
     if clock == "virtual":
         from p2pgan.sim.virtual import run as virtual  # a run imports only its own simulator
 

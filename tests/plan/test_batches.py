@@ -12,11 +12,10 @@ from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig, TrainConfig
 from p2pgan.errors import ConfigError
-from p2pgan.gan.models import model
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, over_budget, with_noise
+from p2pgan.plan.gathering import check_without_images
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.validation import check_privacy
 from p2pgan.sim.lockstep.run import simulate
 
 NOISY = PrivacyConfig(noise=2.0)
@@ -126,7 +125,7 @@ def test_every_system_keeps_to_the_terms_and_says_what_it_cost(algorithm, tmp_pa
 def test_what_lets_images_out_past_the_noise_is_refused(settings, at):
     asked = config(**settings)
     with pytest.raises(ConfigError) as caught:
-        check_privacy(asked, model(asked.model or "mlp-digits"))
+        check_without_images(asked, [np.arange(100)])
     assert at in caught.value.at
 
 

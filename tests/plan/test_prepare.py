@@ -10,7 +10,7 @@ from p2pgan.config.training import JudgesConfig, PrivacyConfig, TrainConfig
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.errors import ConfigError
 from p2pgan.node.roles import check_algorithm
-from p2pgan.plan.gathering import with_worker
+from p2pgan.plan.facts import with_worker
 from p2pgan.plan.placement import device_of
 from p2pgan.plan.prepare import prepare
 from tests.sites import write_sites

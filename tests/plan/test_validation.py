@@ -42,6 +42,12 @@ def check_combination(config, chosen):
     compatibility.check(config, None, chosen)
 
 
+def in_turn(check, config, chosen, *more):
+    """Makes a check as a run does, which has refused conflicts between settings before."""
+    check_combination(config, chosen)
+    check(config, chosen, *more)
+
+
 def split(workers=4, lose_every=0, iterations=40, **md):
     config = RunConfig(
         algorithm="md-gan",
@@ -49,6 +55,7 @@ def split(workers=4, lose_every=0, iterations=40, **md):
         md=SplitConfig(**md),
         coordinator=CoordinatorConfig(lose_every=lose_every),
     )
+    check_combination(config, algorithm("md-gan"))
     check_parties(config, DIGITS, workers, 16)
 
 
@@ -135,11 +142,11 @@ def test_other_algorithms_do_not_mind(algorithm):
 def test_one_generator_has_no_last_step():
     config = RunConfig(algorithm="md-gan", final="agree")
     with pytest.raises(ConfigError, match="at --final"):
-        check_parties(config, DIGITS, 4, 16)
+        check_combination(config, algorithm("md-gan"))
 
 
 def rules(name, nodes=10, **settings):
-    check_rules(RunConfig(algorithm=name, **settings), algorithm(name), nodes)
+    in_turn(check_rules, RunConfig(algorithm=name, **settings), algorithm(name), nodes)
 
 
 BOTH = RobustConfig(generator="krum:3", discriminator="krum:3")
@@ -257,8 +264,8 @@ def test_rules_that_have_enough():
 def test_members_that_cannot_be(attack, settings, expected):
     config = RunConfig(attack=attack, **settings)
     with pytest.raises(ConfigError, match=expected):
-        check_members(config, algorithm("gossip"), ("0", "1", "2"))
-    check_members(config, algorithm("standalone"), ("0", "1", "2"))
+        in_turn(check_members, config, algorithm("gossip"), ("0", "1", "2"))
+    in_turn(check_members, config, algorithm("standalone"), ("0", "1", "2"))
 
 
 @pytest.mark.parametrize(
@@ -280,11 +287,11 @@ def test_what_cannot_be_masked_is_refused(settings, workers, at):
     usual = {"algorithm": "fl-gan", "fl": FederatedConfig(secure=True)}
     config = RunConfig(**{**usual, **settings})
     with pytest.raises(ConfigError) as caught:
-        check_secure(config, algorithm(config.algorithm), workers)
+        in_turn(check_secure, config, algorithm(config.algorithm), workers)
     assert at in caught.value.at.split(", ")
     assert "\n" not in str(caught.value)
     in_the_open = RunConfig(algorithm=config.algorithm, exchange=config.exchange)
-    check_secure(in_the_open, algorithm(config.algorithm), workers)
+    in_turn(check_secure, in_the_open, algorithm(config.algorithm), workers)
 
 
 @pytest.mark.parametrize(
@@ -383,21 +390,21 @@ def test_whoever_learns_from_poison_may_send_images():
 def test_what_cannot_be_judged_together(name, settings, expected):
     config = RunConfig(algorithm="md-gan", judges=JudgesConfig(rule="odds"), **settings)
     with pytest.raises(ConfigError) as caught:
-        check_together(config, algorithm("md-gan"), model(name))
+        in_turn(check_together, config, algorithm("md-gan"), model(name))
     assert expected in str(caught.value)
     assert caught.value.hint
     alone = msgspec.structs.replace(config, judges=JudgesConfig())
-    check_together(alone, algorithm("md-gan"), model(name))
-    check_together(config, algorithm("gossip"), model(name))
+    in_turn(check_together, alone, algorithm("md-gan"), model(name))
+    in_turn(check_together, config, algorithm("gossip"), model(name))
 
 
 def test_neighbors_always_judge_together():
     """Also by the mean, since logits are what they answer with; and whoever learned from poison."""
     config, feedback = RunConfig(), algorithm("gossip-feedback")
     for kind in ("none", "one-class"):
-        check_together(RunConfig(attack=AttackConfig(kind=kind)), feedback, DIGITS)
+        in_turn(check_together, RunConfig(attack=AttackConfig(kind=kind)), feedback, DIGITS)
     with pytest.raises(ConfigError, match="each image independently, as `gossip-feedback`"):
-        check_together(config, feedback, model("cnn-mnist"))
+        in_turn(check_together, config, feedback, model("cnn-mnist"))
 
 
 @pytest.mark.parametrize(

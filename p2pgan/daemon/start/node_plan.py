@@ -59,7 +59,7 @@ from p2pgan.overlay.graph import composed
 from p2pgan.overlay.group_file import dials_out, is_group, listed_in, settings_in
 from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.paths import data_dir, remember, remembered
-from p2pgan.plan.gathering import with_model
+from p2pgan.plan.implied import with_model
 from p2pgan.plan.inheritance import COMMON_KEYS
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.situation import has_own_images

@@ -20,7 +20,6 @@ from p2pgan.images.reading import tiff
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.sources import findings_of, images_at, survey_sites
 from p2pgan.images.reading.survey import Findings
-from p2pgan.plan.images import named
 from p2pgan.views.pictures import rows_figure
 from tests.images.reading.formats import (
     FORMATS,
@@ -113,8 +112,13 @@ def test_images_are_read_alike_however_they_are_split_among_sites(tmp_path, name
     parts = Read(north, south, **settings)
     assert sorted(map(bytes, whole.all)) == sorted(map(bytes, parts.all))
     # A site that is given the plan reads its part alike on its own.
-    alone = Read(north, **settings, **common_reading(named(parts.config, parts.images, print)))
+    alone = Read(north, **settings, **told_by(parts))
     assert {*map(bytes, alone.all)} <= {*map(bytes, whole.all)}
+
+
+def told_by(site):
+    """Returns the settings by which other sites read their images as this one does."""
+    return common_reading(with_settings(site.config, {"site.plan": site.images.plan}))
 
 
 def changed_units(one, other):
@@ -431,7 +435,7 @@ def test_a_stored_plan_outlasts_new_images(tmp_path, rng):
     first = Read(place)
     for number, image in enumerate(1800 * organs(rng, 10)):
         picture(place / f"new{number}.png", image.astype("u2"))
-    later = Read(place, **{"site.plan": named(first.config, first.images, print).site.plan})
+    later = Read(place, **{"site.plan": first.images.plan})
     assert (unmatched(first, later), "10 of 28 images" in later.warnings) == (0, True)
 
 
@@ -493,7 +497,7 @@ def test_a_site_with_dicom_slices_of_another_plane_is_told(tmp_path, rng):
 def test_other_sites_get_the_chosen_channels_and_keep_the_same_slices(tmp_path, rng):
     place = write("ImageJ channels", tmp_path / "scans", groups_of("ImageJ channels", rng))
     first = Read(place, **{"site.channels": [2], "site.keep_blank": True})
-    other = Read(place, **common_reading(named(first.config, first.images, print)))
+    other = Read(place, **told_by(first))
     assert (unmatched(first, other), other.config.site.keep_blank) == (0, True)
 
 
