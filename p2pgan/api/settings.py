@@ -69,8 +69,9 @@ class ExchangeSettings(TypedDict, total=False):
     """How partners are chosen. `pairs`: two neighbors wait for each other and average.
     `permutation`: each node sends to one node and receives from one. `push`: each node sends to
     `fanout` random neighbors. `auto`: the overlay's `schedule` if it has one. Otherwise it is
-    `permutation` in lockstep, and `push` in daemons, in algorithms that send mixing weights, or
-    with `probability` below 1. `ad-psgd` always draws pairs."""
+    `permutation` in lockstep and with `defaults=plain`. It is `push` in other daemons, in
+    algorithms that send mixing weights, or with `probability` below 1. `ad-psgd` always draws
+    pairs."""
     fixed_points: bool
     """With `exchange.draw=permutation`, allow a node to be drawn as its own partner, as in the
     thesis."""
@@ -341,7 +342,7 @@ class CoordinatorSettings(TypedDict, total=False):
     checkpoint_every: int
     """Rounds between the coordinator's checkpoints; 0: only at the end."""
     lose_every: int
-    """Simulated MD-GAN loses a random worker, with its shard and discriminator, once in this many
+    """MD-GAN loses a random worker, with its shard and discriminator, once in this many
     iterations (`I/n` in figure 5.6 of the thesis); 0: never."""
 
 
@@ -536,7 +537,8 @@ class VirtualSettings(TypedDict, total=False):
     sessions: str
     """When machines are online; they keep their state while offline. `none`: always.
     `lognormal:MEAN_S,SIGMA,OFF_S`: online for MEAN_S and offline for OFF_S seconds on average.
-    `file:PATH`: a CSV with `node`, `on_s` and `off_s` for each session of every node.
+    `file:PATH`: a CSV with `node`, `on_s` and `off_s` for each session of every node. A
+    coordinator fails only if this file or the scenario names it.
     """
     joins: float
     """Probability that a node, other than the first, joins late, during the run's first half."""

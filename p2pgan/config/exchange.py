@@ -107,8 +107,9 @@ class ExchangeConfig(Table, frozen=True, kw_only=True):
     """How partners are chosen. `pairs`: two neighbors wait for each other and average.
     `permutation`: each node sends to one node and receives from one. `push`: each node sends to
     `fanout` random neighbors. `auto`: the overlay's `schedule` if it has one. Otherwise it is
-    `permutation` in lockstep, and `push` in daemons, in algorithms that send mixing weights, or
-    with `probability` below 1. `ad-psgd` always draws pairs."""
+    `permutation` in lockstep and with `defaults=plain`. It is `push` in other daemons, in
+    algorithms that send mixing weights, or with `probability` below 1. `ad-psgd` always draws
+    pairs."""
     fixed_points: bool = True
     """With `exchange.draw=permutation`, allow a node to be drawn as its own partner, as in the
     thesis."""
@@ -185,7 +186,7 @@ class CoordinatorConfig(Table, frozen=True, kw_only=True):
     checkpoint_every: Annotated[int, COUNT] = 1
     """Rounds between the coordinator's checkpoints; 0: only at the end."""
     lose_every: Annotated[int, COUNT] = 0
-    """Simulated MD-GAN loses a random worker, with its shard and discriminator, once in this many
+    """MD-GAN loses a random worker, with its shard and discriminator, once in this many
     iterations (`I/n` in figure 5.6 of the thesis); 0: never."""
 
 

@@ -161,7 +161,8 @@ class VirtualConfig(Table, frozen=True, kw_only=True):
     sessions: str = "none"
     """When machines are online; they keep their state while offline. `none`: always.
     `lognormal:MEAN_S,SIGMA,OFF_S`: online for MEAN_S and offline for OFF_S seconds on average.
-    `file:PATH`: a CSV with `node`, `on_s` and `off_s` for each session of every node.
+    `file:PATH`: a CSV with `node`, `on_s` and `off_s` for each session of every node. A
+    coordinator fails only if this file or the scenario names it.
     """
     joins: Annotated[float, CHANCE] = 0.0
     """Probability that a node, other than the first, joins late, during the run's first half."""

@@ -242,10 +242,16 @@ def _masked(rounds: int, asked: int, chosen: int, size: int) -> dict[str, Predic
     }
 
 
+def _pushes(config: RunConfig, made: RunExtent) -> bool:
+    """Returns whether nodes push to random neighbors, and do not follow a permutation."""
+    is_usual = made.is_networked and not algorithm(config.algorithm).permutes(config)
+    return is_usual or config.exchange.draw == "push" or config.exchange.probability < 1
+
+
 def _gossip(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
     """Predicts an upper bound on gossip traffic, assuming that no node ever skips a send."""
     rule = algorithm(config.algorithm)
-    pushes = made.is_networked or config.exchange.draw == "push" or config.exchange.probability < 1
+    pushes = _pushes(config, made)
     pushes = pushes or (rule.traits.carries_weights and config.exchange.draw == "auto")
     each = _periods(made, rule.period("G", config)) * (config.exchange.fanout if pushes else 1)
     size = _exchanged_bytes(config, rule.mixed)
@@ -296,7 +302,7 @@ def _images(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
     After an initial phase of training alone, each node sends generated images in every round.
     """
     sending = sum(max(0, rounds - _silent(config)) for rounds in made.rounds.values())
-    pushes = made.is_networked or config.exchange.draw == "push" or config.exchange.probability < 1
+    pushes = _pushes(config, made)
     messages = sending * (config.exchange.fanout if pushes else 1)
     size = messages * _images_bytes(config)
     return {"images": Prediction(messages=messages, payload_bytes=size, is_most=True)}
