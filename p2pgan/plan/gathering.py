@@ -209,7 +209,7 @@ def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndar
     `exchange_epochs` is converted using the mean shard size, so that all nodes get the same number.
     A mixture makes no passes over its images, and their number is private.
     """
-    if config.exchange_epochs is None or model_kind(config.model).is_fitted:
+    if config.exchange_epochs is None or model_kind(config.model).traits.is_private:
         return config.exchange_every or algorithm(config.algorithm).usual_period
     mean_size = sum(len(shard) for shard in shards) / len(shards)
     return max(1, round(config.exchange_epochs * mean_size / batch_size))
