@@ -22,8 +22,13 @@ KeysOption = Annotated[
     typer.Option(help="Folder with your key pair and the members' public keys."),
 ]
 
+GroupOption = Annotated[
+    Path | None,
+    typer.Option("--overlay", help="The group file, which has the members' addresses and keys."),
+]
 
-def mirror_of(members: Sequence[str], keys: Path | None) -> Mirror:
+
+def mirror_of(members: Sequence[str], keys: Path | None, overlay: Path | None = None) -> Mirror:
     """Returns an object that copies the logs of a remote run to this machine.
 
     `members` are addresses of the run's nodes, and `keys` is the folder with the user's key pair.
@@ -33,8 +38,12 @@ def mirror_of(members: Sequence[str], keys: Path | None) -> Mirror:
     """
     from p2pgan.daemon.network.keys import Keyring, only_owner
     from p2pgan.daemon.remote_logs import Mirror
+    from p2pgan.overlay.files import read
 
-    ring = None
+    if not (members or overlay):
+        raise ConfigError(message="give a member's address, or `--overlay`", at="ADDRESS")
+    group, ring = overlay and read(overlay), None
+    keys = keys or (Path("keys") if group and group.public_keys else None)
     if keys is not None:
         owner = only_owner(keys)
         if owner is None:
@@ -43,8 +52,8 @@ def mirror_of(members: Sequence[str], keys: Path | None) -> Mirror:
                 at=f"--keys {keys}",
                 hint=f"if it has none, run `p2pgan keys new watcher --out {shell_word(keys)}`",
             )
-        ring = Keyring(keys, owner)
-    return Mirror(members, ring, say)
+        ring = Keyring(keys, owner, group and group.public_keys)
+    return Mirror(members, ring, say, group)
 
 
 def dashboard(
@@ -65,6 +74,7 @@ def dashboard(
         ),
     ] = None,
     keys: KeysOption = None,
+    overlay: GroupOption = None,
     host: Annotated[
         str,
         typer.Option(help="Address to listen on; 0.0.0.0 lets other machines connect."),
@@ -107,12 +117,12 @@ def dashboard(
     from p2pgan.dashboard.server import serve
 
     watched = [resolved(run) for run in runs or ()]
-    if not watched and not member:
+    if not watched and not (member or overlay):
         watched.append(default_path())
     _check_address(host, port, url, prefix)
     access = Access(names=host_names(allow_host or ()), prefix=prefix, say=say)
-    if member:
-        mirror = mirror_of(member, keys)
+    if member or overlay:
+        mirror = mirror_of(member or (), keys, overlay)
         watched.append(mirror.copy(None).path)
         Thread(target=mirror.follow, name="mirror", daemon=True).start()
 

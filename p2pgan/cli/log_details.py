@@ -68,7 +68,9 @@ def exchanges(
         typer.echo(exchanges_text(counted, what, by))
         return
     nodes = counted.nodes()
-    matrix = matrix_of(counted, what, nodes).tolist() if len(nodes) <= DENSE_NODES_MAX else None
+    matrix = (
+        matrix_of(counted.edges(), what, nodes).tolist() if len(nodes) <= DENSE_NODES_MAX else None
+    )
     print_json(
         {
             "what": what,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from p2pgan.cli.dashboard import KeysOption, mirror_of
+from p2pgan.cli.dashboard import GroupOption, KeysOption, mirror_of
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.log_details import Run
 from p2pgan.cli.options import TRACKERS_HELP, ForceOption, JsonOption, values_of
@@ -188,10 +188,11 @@ def track(
 
 def fetch(
     members: Annotated[
-        list[str],
+        list[str] | None,
         typer.Argument(metavar="ADDRESS", help="Any member, such as tcp://10.0.0.3:5550."),
-    ],
+    ] = None,
     keys: KeysOption = None,
+    overlay: GroupOption = None,
     out: Annotated[
         Path | None,
         typer.Option(
@@ -205,11 +206,11 @@ def fetch(
     """Download the logs of a run whose nodes are on other machines.
 
     For a gossip run, give the address of any one node. For a run with a coordinator, give those of
-    all nodes. Each node must list you in its setting `daemon.readers`.
+    all nodes, and for a group, its file. Each node must list you in its setting `daemon.readers`.
 
     Example: p2pgan logs fetch tcp://10.0.0.3:5550 --keys watch --follow
     """
-    mirror = mirror_of(members, keys)
+    mirror = mirror_of(members or (), keys, overlay)
     typer.echo(str(mirror.copy(out)))
     if follow:
         try:

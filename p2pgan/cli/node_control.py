@@ -69,18 +69,12 @@ def _controls(run: Path | None, control: str | None) -> dict[str, str]:
 
 def _logged_controls(run: Path | None) -> dict[str, str]:
     """Returns each node's latest control address from its log, except for nodes that stopped."""
-    from p2pgan.record.reader import skimmed
+    from p2pgan.record.history import RunHistory
     from p2pgan.record.rundir import RunDirectory
-    from p2pgan.record.schema import NodeStarted, NodeStopped
 
     assert run is not None
-    controls: dict[str, str] = {}
-    for path in RunDirectory.open(run).event_files():
-        for record in skimmed([path]):
-            if isinstance(record.body, NodeStarted) and record.body.control is not None:
-                controls[record.node] = record.body.control
-            elif isinstance(record.body, NodeStopped):
-                controls.pop(record.node, None)
+    directory = RunDirectory.open(run)
+    controls = RunHistory.of(directory).controls if directory.event_files() else {}
     if not controls:
         raise TransportError(message="no node of this run is still running", at=str(run))
     return controls
@@ -163,11 +157,17 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
     Example: p2pgan node status --run runs/demo
     """
     from p2pgan.daemon.control import StatusRequest
+    from p2pgan.record.rundir import waiting_in
 
     run = _queried(run, control)
+    if run is not None and (notes := waiting_in(run)):
+        if json:
+            print_json({"nodes": [], "waiting": notes})
+        else:
+            typer.echo("\n".join(map(printable, notes)))
+        return
     if run is not None and run.is_dir() and not any(run.iterdir()):
-        hint = "a node that waits for the others to start says so in its own output"
-        raise TransportError(message="no node has begun in this folder", at=str(run), hint=hint)
+        raise TransportError(message="no node has begun in this folder", at=str(run))
     answers = answers_to(run, control, StatusRequest(), as_json=json)
     if not json:
         _tell_waits(answers, names_in(run))

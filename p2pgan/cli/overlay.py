@@ -107,11 +107,18 @@ def _echo_overlay(overlay: Overlay) -> None:
 
 
 def _echo_settings(overlay: Overlay) -> None:
-    from p2pgan.overlay.group_file import edition_text, is_group, settings_in, settings_text
+    from p2pgan.overlay.group_file import (
+        edition_text,
+        is_group,
+        settings_in,
+        settings_text,
+        short_code,
+    )
 
     if is_group(overlay):
         typer.echo(f"settings: {settings_text(settings_in(overlay, overlay.name))}")
         typer.echo(edition_text(overlay))
+        typer.echo(f"code: {short_code(overlay)} (the same at every site; compare it by phone)")
 
 
 def _labelled(overlay: Overlay, node: str) -> str:

@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from p2pgan.config.run import RunConfig
+from p2pgan.daemon.accounts import Accounts
 from p2pgan.daemon.health import Waits
 from p2pgan.daemon.startup import Launch, Say, earlier_records, restores_checkpoint
 from p2pgan.errors import CheckpointError, RecordError
@@ -207,13 +208,21 @@ class Log:
         )
         self._write(restored, clock=0)
 
-    def expect(self, neighbors: Iterable[str], launch: Launch, plan: LoadedPlan) -> None:
-        """Starts collecting the facts that decide the node's outcome, with those in its log."""
+    def expect(
+        self,
+        neighbors: Iterable[str],
+        launch: Launch,
+        plan: LoadedPlan,
+        accounts: Accounts | None = None,
+    ) -> None:
+        """Starts collecting the facts of the node's outcome and accounts, from its log on."""
         self._node, self._facts = launch.node, new_facts(plan, {launch.node: [*neighbors]})
         self._facts.is_daemon = True
         self._conclude = partial(conclude, plan, self._directory, nodes=[launch.node])
         for record in earlier_records(launch):
             self._facts.tell(launch.node, record.body)
+            if accounts is not None:
+                accounts.note(record.body, record.wall.timestamp())
 
     def _assessed(self, stop: schema.NodeStopped) -> schema.RunOutcome:
         """Returns the outcome. It describes the checkpoint only if the node has just saved that."""

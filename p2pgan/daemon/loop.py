@@ -20,10 +20,11 @@ from typing import Final, NamedTuple
 import msgspec
 
 from p2pgan.daemon import control
+from p2pgan.daemon.accounts import Accounts
 from p2pgan.daemon.health import Health, Observed, Reach, WaitMeter, Watcher, standing
 from p2pgan.daemon.meeting import send_all
 from p2pgan.daemon.network.transport import ControlRequest, Transport
-from p2pgan.daemon.remote_logs import LogServer
+from p2pgan.daemon.remote_logs import LogServer, is_of_log
 from p2pgan.errors import out_of_memory
 from p2pgan.node.host import Ended, Host, Recorder, Surroundings
 from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained
@@ -32,7 +33,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.links.charter import Giver
 from p2pgan.protocol.machine import Machine
-from p2pgan.protocol.messages import AskStart, ReadLog, StartPart
+from p2pgan.protocol.messages import AskStart, ReadLog, StartPart, Telling
 from p2pgan.protocol.statistics import PeerMachineStatistics
 from p2pgan.record.schema import PeerRefused
 
@@ -256,6 +257,8 @@ class Services(NamedTuple):
     """Lets other machines fetch the log. Without one, they get no answer."""
     giver: Giver | None = None
     """Answers the nodes that start late."""
+    accounts: Accounts | None = None
+    """Tells the other members of a group how this site fares, and hears how they do."""
 
 
 class NodeLoop:
@@ -275,6 +278,7 @@ class NodeLoop:
         self._transport, self._trainer, self._clock = transport, trainer, clock
         self._services = services
         self._log_server, self._giver = services.log_server, services.giver
+        self._accounts = services.accounts
         self._timers: dict[str, float] = {}
         around = Surroundings(
             network=transport,
@@ -350,7 +354,16 @@ class NodeLoop:
         until_s = self._clock() + most_s
         while self._transport.relayed[0] and not self._requests and self._clock() < until_s:
             self._poll()
+            self._serve_log()
             self._publish_health()
+
+    def serve_readers(self) -> None:
+        """Stays for a few seconds after the node's end if anyone follows its log."""
+        self._timers.clear()
+        ended_s = time.monotonic()
+        while self._log_server and self._log_server.is_read(ended_s) and not self._requests:
+            self._poll()
+            self._serve_log()
 
     def _check_clock(self) -> None:
         """Tells the state machine if the whole process has stood still since the last poll."""
@@ -374,6 +387,8 @@ class NodeLoop:
         if now < self._links_s or standing(self._machine.phase.value) == "ending":
             return
         self._links_s = now + LINKS_S
+        if self._accounts is not None:
+            send_all(self._transport, self._accounts.due(time.time()))
         ways = self._transport.ways()
         awaited = {peer: link for peer, link in ways.items() if self._machine.awaits(peer)}
         for link in self._reach.look(awaited, now):
@@ -412,6 +427,8 @@ class NodeLoop:
             return
         self._observed.note(record, self._clock())
         self._services.record(record)
+        if self._accounts is not None:
+            send_all(self._transport, self._accounts.follow(record.body, time.time()))
 
     def _is_of_former_process(self, record: Record) -> bool:
         """Returns whether a record is a false "node id already in use" refusal, not worth logging.
@@ -433,16 +450,27 @@ class NodeLoop:
             elif isinstance(item, ev.Received) and isinstance(item.message, ReadLog):
                 if self._log_server is not None:
                     self._log_server.ask(item.route, item.caller, item.message)
+            elif isinstance(item, ev.Received) and isinstance(item.message, Telling):
+                self._hear(self._machine.sender_of(item), item.message)
+            elif isinstance(item, ev.Answered) and is_of_log(item.message):
+                if self._log_server is not None:
+                    self._log_server.pass_back(item.peer, item.message)
             else:
                 send_all(self._transport, self._giver.while_running(item) if self._giver else [])
                 if not isinstance(getattr(item, "message", None), AskStart | StartPart):
                     events.append(item)
         return events
 
+    def _hear(self, sender: str | None, told: Telling) -> None:
+        if self._accounts is not None and sender is not None and self.host.ended is None:
+            account, onward = self._accounts.hear(sender, told, time.time())
+            send_all(self._transport, onward)
+            if account is not None:
+                self.host.note(account)
+
     def _serve_log(self) -> None:
         if self._log_server is not None:
-            for route, part in self._log_server.answers():
-                self._transport.reply(route, part)
+            send_all(self._transport, [*self._log_server.orders()])
 
     def _due(self) -> list[ev.Event]:
         """Removes the expired timers and returns their events."""

@@ -63,7 +63,10 @@ class Attendance:
         open_transport: Callable[[], Transport],
         settings: DaemonConfig,
         say: Callable[[str], None],
+        note: Callable[[str], None] = lambda text: None,
     ) -> None:
+        self._note = note
+        """Is told again and again for whom the node waits, and gets "" when it waits no more."""
         self.meeting, self._settings, self._say = meeting, settings, say
         self.giver: Giver | None = None
         """Hands out the agreed start, once this node has it."""
@@ -208,6 +211,7 @@ class Attendance:
     def _follow(self, step: _Step, transport: Transport) -> None:
         self._send(transport, step.tell())
         began_s, reminder = time.monotonic(), Reminder()
+        noted_s = began_s - _SETTLE_S + 1
         is_long = step.is_told and self._settings.start_wait_s > 0
         while (awaited := step.awaited()) and not self._leaving.is_set():
             now = time.monotonic()
@@ -222,7 +226,11 @@ class Attendance:
                 lines = waiting_lines(meeting, awaited, left_s, reasons)
                 for line in [step.text] if step.text else lines:
                     self._say(line)
+            if is_long and now > noted_s + _SETTLE_S:
+                noted_s = now
+                self._note(step.text or waiting_lines(meeting, awaited, left_s, {})[0])
             self._answer(transport)
+        self._note("")
         if not self._leaving.is_set():
             self._send(transport, step.end())
 

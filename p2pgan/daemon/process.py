@@ -17,6 +17,7 @@ import torch
 
 from p2pgan import image_product
 from p2pgan.config.run import RunConfig
+from p2pgan.daemon.accounts import Accounts
 from p2pgan.daemon.console import unblocked
 from p2pgan.daemon.directory import keep_local, node_lock
 from p2pgan.daemon.health import Health
@@ -144,7 +145,10 @@ def _run_locked(
             writer.part_at(launch.config.log.part_bytes)
             callers = [node for node in overlay.nodes if dials_out(overlay.address(node))]
             log = Log(writer, directory, say, callers)
-            log.expect(parts.neighbors, launch, plan)
+            accounts = None
+            if launch.config.edition:  # only the sites of a group file have agreed to them
+                accounts = Accounts(launch.node, overlay.nodes, parts.machine.ready)
+            log.expect(parts.neighbors, launch, plan, accounts)
             log.begin(launch, plan, place.resumption)
             services = Services(
                 record=log,
@@ -154,6 +158,7 @@ def _run_locked(
                 scorer=plan.config.scorer,
                 log_server=log_server,
                 giver=_giver(launch.config, overlay.nodes),
+                accounts=accounts,
             )
             loop = NodeLoop(parts.machine, transport, trainer, services)
             loop.host.provide(
@@ -169,6 +174,8 @@ def _run_locked(
                 ended = loop.run(os.getpid())
                 if ended.reason == "finished":
                     loop.relay_on(launch.config.daemon.final_wait_s, say)
+                if ended.reason != ABORTED:
+                    loop.serve_readers()
     finally:
         _close(trainer, transport, ended)
     if tape.problem:

@@ -4,15 +4,17 @@ The server reads and compresses in its own thread, so neither a slow disk nor an
 the node. Readers name an offset; the server only caches the latest few positions.
 """
 
+import math
 import os
 import queue
 import threading
+import time
 import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from p2pgan.config.toml import RUN_TABLE
 from p2pgan.daemon import joining
@@ -20,6 +22,10 @@ from p2pgan.daemon.network.client import conversation
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.errors import P2PGanError, RecordError, RemoteProtocolError
 from p2pgan.files import entries_of, make_private
+from p2pgan.overlay.files import to_node_link
+from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.group_file import dials_out
+from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, Message, ReadLog, Refuse
 from p2pgan.record.parts import Lines
@@ -30,7 +36,8 @@ from p2pgan.system import locks
 # The client mirrors the logs of remote nodes into an ordinary run directory.
 #
 # One member of a gossip run is enough, since it names the others. Each node is read at its peer
-# address with the run's keys, if `daemon.readers` allows it.
+# address with the run's keys, if `daemon.readers` allows it. A site that only dials out is read
+# through a neighbor, which must be among its readers too, and is the reader's own node if possible.
 
 ANSWER_S: Final = 5.0
 
@@ -50,6 +57,14 @@ MARK: Final = "copied-from.txt"
 Ask = Callable[[Message], Message]
 
 
+class _Source(NamedTuple):
+    """Where a log is read."""
+
+    address: str
+    behind: str | None = None
+    """The node whose log it is, if the node at `address` only passes it on."""
+
+
 class Mirror:
     """Copies the logs of a run's nodes over the network into a local run directory.
 
@@ -58,16 +73,24 @@ class Mirror:
             them.
         keys: our key pair and the nodes' public keys; `None` if the run uses no keys.
         tell: receives warnings for the user.
+        group: the run's group file, which then lists the nodes.
     """
 
     def __init__(
-        self, addresses: Iterable[str], keys: Keyring | None, tell: Callable[[str], None]
+        self,
+        addresses: Iterable[str],
+        keys: Keyring | None,
+        tell: Callable[[str], None],
+        group: Overlay | None = None,
     ) -> None:
         self._named = list(dict.fromkeys(addresses))
         self._keys, self._tell = keys, tell
-        self._nodes: dict[str, str] = {}
-        """Node ids by address, from the charter."""
-        self._followed: set[str] = set()
+        self._group = group
+        self._nodes = (
+            {at: node for node in group.nodes if (at := group.address(node))} if group else {}
+        )
+        """Node ids by address, from the group file or the charter."""
+        self._followed: set[_Source] = set()
         self._closing = threading.Event()
 
     def copy(self, out: Path | None) -> RunDirectory:
@@ -81,8 +104,7 @@ class Mirror:
 
         """
         charter = self._charter()
-        with self._conversation(self._named[0]) as say:
-            run = _part(say, 0, self._named[0]).run
+        run = self._run_name()
         if out is None:
             check_node_id(
                 run, at="the run name that the member sent; choose a directory with `--out`"
@@ -91,10 +113,10 @@ class Mirror:
         self._check_ours()
         self._surround(charter)
         for address in self._named:
-            self._read(address, is_followed=False)
-        for address in self._others(charter):
+            self._read(_Source(address), is_followed=False)
+        for source in self._others(charter):
             try:
-                self._read(address, is_followed=False)
+                self._read(source, is_followed=False)
             except P2PGanError as error:
                 self._tell(f"warning: {error}")
         return self._directory
@@ -102,10 +124,10 @@ class Mirror:
     def follow(self) -> None:
         """Keeps copying the logs, including those of new members, until `close` is called."""
         while not self._closing.is_set():
-            for address in [*self._named, *self._others(self._charter())]:
-                if address not in self._followed:
-                    self._followed.add(address)
-                    reading = threading.Thread(target=self._keep_reading, args=(address,))
+            for source in [*map(_Source, self._named), *self._others(self._charter())]:
+                if source not in self._followed:
+                    self._followed.add(source)
+                    reading = threading.Thread(target=self._keep_reading, args=(source,))
                     reading.daemon = True
                     reading.start()
             self._closing.wait(LOOK_S)
@@ -114,9 +136,18 @@ class Mirror:
         """Ends `follow`. Any thread may call it."""
         self._closing.set()
 
+    def _run_name(self) -> str:
+        """Asks the first named node for the run's name, or else the first site that answers."""
+        *others, last = self._named[:1] or [at for at in self._nodes if not dials_out(at)]
+        for address in others:
+            with suppress(P2PGanError), self._conversation(address) as say:
+                return _part(say, 0, _Source(address)).run
+        with self._conversation(last) as say:
+            return _part(say, 0, _Source(last)).run
+
     def _charter(self) -> Charter | None:
         """Fetches the run's settings, overlay and members; `None` if no node sends them."""
-        for address in self._named:
+        for address in () if self._group else self._named:
             try:
                 charter = joining.ask(address, ANSWER_S, self._keys)
             except P2PGanError:
@@ -128,10 +159,22 @@ class Mirror:
     def _conversation(self, address: str) -> AbstractContextManager[Ask]:
         return conversation(address, ANSWER_S, self._keys, self._nodes.get(address))
 
-    def _others(self, charter: Charter | None) -> list[str]:
+    def _others(self, charter: Charter | None) -> list[_Source]:
         there = [] if charter is None else charter.members
         known = [row.address for row in there if row.address and row.state in ("alive", "suspect")]
-        return [address for address in known if address not in self._named]
+        others = [at for at in (self._nodes if self._group else known) if at not in self._named]
+        return [self._behind(self._nodes[at]) if dials_out(at) else _Source(at) for at in others]
+
+    def _behind(self, node: str) -> _Source:
+        """Returns the way to a site that takes no calls."""
+        group, own = self._group, self._keys and self._keys.node_of(self._keys.own.public)
+        ways = [
+            at
+            for at, peer in self._nodes.items()
+            if not dials_out(at) and (group is None or peer in group.neighbors(node))
+        ]
+        ways.sort(key=lambda at: (self._nodes[at] != own, at not in self._named))
+        return _Source([*ways, *self._named, *self._nodes][0], node)
 
     def _check_ours(self) -> None:
         """Marks the output folder as a copy of remote logs.
@@ -157,36 +200,38 @@ class Mirror:
         settings = "" if charter is None else charter.config
         if not directory.run_toml.exists():
             write_text_atomic(directory.run_toml, f"{settings}\n{about}")
-        if charter is not None and not directory.overlay_json.exists():
-            write_text_atomic(directory.overlay_json, charter.overlay)
+        overlay = to_json(to_node_link(self._group)) if self._group else charter and charter.overlay
+        if overlay and not directory.overlay_json.exists():
+            write_text_atomic(directory.overlay_json, overlay)
 
-    def _keep_reading(self, address: str) -> None:
+    def _keep_reading(self, source: _Source) -> None:
         last_error = ""
         while not self._closing.is_set():
             try:
-                self._read(address, is_followed=True)
+                self._read(source, is_followed=True)
             except P2PGanError as error:
                 if str(error) != last_error:
                     last_error = str(error)
                     self._tell(f"warning: {last_error}")
                 self._closing.wait(LOOK_S)
 
-    def _read(self, address: str, *, is_followed: bool) -> None:
-        """Appends to the local copy what it lacks of the log of the node at `address`.
+    def _read(self, source: _Source, *, is_followed: bool) -> None:
+        """Appends to the local copy what it lacks of a node's log.
 
         With `is_followed`, it keeps fetching new lines until `close` is called.
         """
+        address = source.address
         with self._conversation(address) as say:
-            first = _part(say, 0, address)
+            first = _part(say, 0, source)
             if first.run != self._run:
                 raise _unlike(f"the node belongs to run `{first.run}`, not `{self._run}`", address)
-            known = self._nodes.get(address, first.node)
+            known = source.behind or self._nodes.get(address, first.node)
             if first.node != known:  # otherwise it could write into another node's log
                 raise _unlike(f"node `{known}` claims to be `{first.node}`", address)
             log = self._directory.node_events(first.node)
             while not self._closing.is_set():
                 begin = log.stat().st_size if log.exists() else 0
-                part = _part(say, begin, address)
+                part = _part(say, begin, source)
                 if part.begin != begin:
                     raise _unlike("the node's log is shorter than the earlier copy", address)
                 if part.data:
@@ -197,12 +242,13 @@ class Mirror:
                     return
 
 
-def _part(say: Ask, begin: int, address: str) -> LogPart:
-    answer = say(ReadLog(clock=0, begin=begin))
+def _part(say: Ask, begin: int, source: _Source) -> LogPart:
+    answer = say(ReadLog(clock=0, begin=begin, node=source.behind))
     if isinstance(answer, LogPart):
         return answer
     reason = answer.text if isinstance(answer, Refuse) else f"`{type(answer).__name__}`"
-    raise _unlike(f"the node did not send its log: {reason}", address)
+    who = f"`{source.behind}`" if source.behind else "the node"
+    raise _unlike(f"{who} did not send its log: {reason}", source.address)
 
 
 def _unpacked(part: LogPart, address: str) -> bytes:
@@ -253,12 +299,23 @@ PLAIN_BYTES: Final = 32_768
 """Uncompressed log bytes per answer; they compress to about a tenth."""
 
 
+LINGER_S, LINGER_MAX_S = 2.0, 15.0
+"""A node that has ended stays until its readers have got nothing new for the first of these
+times, and at most for the second."""
+
+
 @dataclass(frozen=True)
 class Question:
     """A remote reader's request for this node's log, starting at the byte offset `begin`."""
 
     route: bytes
     begin: int
+    clock: int
+
+
+def is_of_log(message: Message) -> bool:
+    """Returns whether a message answers a `ReadLog`."""
+    return isinstance(message, LogPart) or (isinstance(message, Refuse) and message.code == "log")
 
 
 class LogServer:
@@ -275,11 +332,14 @@ class LogServer:
         self._log, self._node, self._run = log, node, run
         self._readers, self._wake = frozenset(readers), wake
         self._asked: queue.Queue[Question | None] = queue.Queue(WAITING_MAX)
-        self._answers: queue.SimpleQueue[tuple[bytes, Message]] = queue.SimpleQueue()
+        self._orders: queue.SimpleQueue[Send | Reply] = queue.SimpleQueue()
         self._places: list[_Place] = []
         """Cached positions, most recent last."""
-        if self._readers:
-            threading.Thread(target=self._work, name="librarian", daemon=True).start()
+        self._passed: dict[tuple[str, int], bytes] = {}
+        """The reader's route for each request that was passed on, by neighbor and number."""
+        self._count = 0
+        self._asked_s = self._given_s = -math.inf
+        self._thread = threading.Thread(target=self._work, name="librarian", daemon=True)
 
     def ask(self, route: bytes, caller: str | None, asked: ReadLog) -> None:
         """Queues a request for a piece of the log, or drops it if the queue is full.
@@ -287,20 +347,48 @@ class LogServer:
         `caller` is the authenticated reader, who gets a refusal unless it is allowed to read.
         `route` identifies the connection to reply on.
         """
-        if not self._may_read(caller):
-            text = "your key is not listed in its setting `daemon.readers`"
-            refusal = Refuse(clock=0, node=self._node, code="log", text=text)
-            self._answers.put((route, refusal))
+        if not (self._may_read(caller) and self._may_read(asked.reader or caller)):
+            whose = (
+                f"the key of `{caller}`"
+                if asked.reader and self._may_read(asked.reader)
+                else "your key"
+            )
+            text = f"{whose} is not listed in its setting `daemon.readers`"
+            refusal = Refuse(clock=asked.clock, node=self._node, code="log", text=text)
+            self._orders.put(Reply(route=route, message=refusal))
             return
-        try:
-            self._asked.put_nowait(Question(route, asked.begin))
-        except queue.Full:
-            return
+        self._asked_s = time.monotonic()
+        if asked.node in (None, self._node):
+            if self._thread.ident is None:
+                self._thread.start()
+            with suppress(queue.Full):
+                self._asked.put_nowait(Question(route, asked.begin, asked.clock))
+        elif asked.node and not asked.reader:
+            self._count += 1
+            self._passed = dict([*self._passed.items()][1 - WAITING_MAX :])
+            self._passed[asked.node, self._count] = route
+            onward = ReadLog(clock=self._count, begin=asked.begin, reader=caller)
+            self._orders.put(Send(peer=asked.node, message=onward))
 
-    def answers(self) -> Iterator[tuple[bytes, Message]]:
-        """Yields each reply that is ready, with the routing id of the connection to send it on."""
-        while not self._answers.empty():
-            yield self._answers.get()
+    def pass_back(self, peer: str, answer: Message) -> None:
+        """Takes a neighbor's answer to a request that was passed on to it."""
+        if (route := self._passed.pop((peer, answer.clock), None)) is not None:
+            self._give(route, answer)
+
+    def _give(self, route: bytes, answer: Message) -> None:
+        if isinstance(answer, LogPart) and answer.data:
+            self._given_s = time.monotonic()
+        self._orders.put(Reply(route=route, message=answer))
+
+    def orders(self) -> Iterator[Send | Reply]:
+        """Yields each message that is ready."""
+        while not self._orders.empty():
+            yield self._orders.get()
+
+    def is_read(self, ended_s: float) -> bool:
+        """Returns whether a reader may lack records of a node that has ended at that time."""
+        until_s = min(max(ended_s, self._given_s) + LINGER_S, ended_s + LINGER_MAX_S)
+        return self._asked_s > ended_s - ANSWER_S and time.monotonic() < until_s
 
     def close(self) -> None:
         self._readers = frozenset()
@@ -310,7 +398,7 @@ class LogServer:
             return
 
     def _may_read(self, caller: str | None) -> bool:
-        return EVERYBODY in self._readers or caller in self._readers
+        return EVERYBODY in self._readers or caller in (self._node, *self._readers)
 
     def _work(self) -> None:
         while (question := self._asked.get()) is not None:
@@ -318,8 +406,10 @@ class LogServer:
                 begin, data = self.part(question.begin)
             except OSError, zlib.error:  # the read error may be temporary
                 begin, data = question.begin, b""
-            part = LogPart(clock=0, node=self._node, run=self._run, begin=begin, data=data)
-            self._answers.put((question.route, part))
+            part = LogPart(
+                clock=question.clock, node=self._node, run=self._run, begin=begin, data=data
+            )
+            self._give(question.route, part)
             self._wake()
 
     def part(self, begin: int) -> tuple[int, bytes]:

@@ -24,7 +24,16 @@ from p2pgan.dashboard.cards.glance import Glance, glance
 from p2pgan.dashboard.state.watched import Stamp, WatchedRun, edition_of, stamp_of
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import natural
-from p2pgan.record.rundir import Log, RunDirectory, event_files, is_live, is_summed_up, open_log
+from p2pgan.record.rundir import (
+    Log,
+    RunDirectory,
+    earlier_runs,
+    event_files,
+    is_live,
+    is_summed_up,
+    open_log,
+    waiting_in,
+)
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import RunVerdict
 from p2pgan.text.wording import count_text
@@ -78,6 +87,10 @@ class Catalog(Mapping[str, WatchedRun]):
             del self._open[next(iter(self._open))]
         return run
 
+    def waiting(self) -> list[str]:
+        """Returns for whom the nodes wait whose runs have not begun."""
+        return [note for root, _ in self._roots for note in waiting_in(root)]
+
     def search(self) -> None:
         """Rescans the paths for added and removed runs.
 
@@ -95,6 +108,8 @@ class Catalog(Mapping[str, WatchedRun]):
                     comparisons[name] = found
                 else:
                     logs[name] = found
+                    for earlier in earlier_runs(found) if isinstance(found, RunDirectory) else ():
+                        logs[f"{name}:{earlier.path.name}"] = earlier
         self.logs, self.comparisons = logs, comparisons
 
 
@@ -312,7 +327,8 @@ class Overview:
             for entry in self._entries.values()
             if not (entry.has_summary and entry.row.verdict)
         )
-        return {"runs": rows, "comparisons": [*self._catalog.comparisons], "is_whole": is_whole}
+        listed = {"runs": rows, "comparisons": [*self._catalog.comparisons], "is_whole": is_whole}
+        return listed | ({"waiting": notes} if (notes := self._catalog.waiting()) else {})
 
     def comparison(self, name: str) -> dict[str, Any] | None:
         """Returns the results of the `p2pgan compare` experiment `name`, as medians over seeds.

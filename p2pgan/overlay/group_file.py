@@ -221,6 +221,18 @@ def code_of(group: Overlay) -> str:
     return f"{history.number}-{_digest(members)}-{_digest(terms)}"
 
 
+def short_code(group: Overlay) -> str:
+    """Returns twenty digits that sites can read to each other to check that their files agree.
+
+    They cover the keys, links, settings and history, but not the addresses.
+    """
+    about = {key: group.graph.graph.get(key) for key in (SETTINGS, _HISTORY, _SLOTS)}
+    members = {node: group.public_keys.get(node) for node in group.nodes}
+    content = json.dumps([members, sorted(map(sorted, group.graph.edges)), about], sort_keys=True)
+    digits = f"{int.from_bytes(hashlib.sha256(content.encode()).digest()) % 10**20:020}"
+    return " ".join(digits[place : place + 5] for place in range(0, 20, 5))
+
+
 def _digest(value: object) -> str:
     return hashlib.blake2b(json.dumps(value, sort_keys=True).encode(), digest_size=4).hexdigest()
 

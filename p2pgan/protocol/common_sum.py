@@ -14,7 +14,8 @@ depends on a single message:
 A change of roster before the first key restarts the sum. Later nodes wait until `SUMMANDS_MIN` of
 them can make a sum of their own, since a total with one more node would reveal that node's sums. A
 node with a single neighbor takes no part, as that neighbor could invent the others; only a
-coordinator is trusted in that position.
+coordinator is trusted in that position. A node with few test images takes part only if the roster
+has enough of them without its largest member.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -329,6 +330,9 @@ class CommonSum:
         live = [row for row in self._rows.values() if row.node not in gone]
         waits = any(row.awaits for row in live) and not any(row.is_pressing for row in live)
         rows = [row for row in live if row.public and not row.key]
+        # A member can subtract its own sums, so the others' images must still hide each other.
+        covers = sorted(row.cover for row in rows)
+        rows = rows if sum(covers[:-1]) >= 1 else []
         is_due = not waits and all(row.is_ready for row in rows) and len(rows) >= SUMMANDS_MIN
         return {row.node: row.public for row in rows} if is_due else {}
 

@@ -14,7 +14,7 @@ import math
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Mapping, Sequence
-from typing import ClassVar, Final, NamedTuple
+from typing import ClassVar, Final, Literal, NamedTuple
 
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
@@ -55,6 +55,9 @@ SAVE_TIMER: Final = "save"
 RETURN_S: Final = 20.0
 """Time in which peers notice the end of our previous boot; heartbeats time out after 15 s."""
 
+WAITING_S: Final = 3.0
+"""A shorter wait for the peers is a part of every start."""
+
 STORY_EVENTS: Final = 16
 """The number of recent events that a `LocalProtocolError` lists."""
 
@@ -79,9 +82,9 @@ class Machine(Hooks, ABC):
     TRANSITIONS: ClassVar[Mapping[Phase, Mapping[Cause, Phase]]]
 
     __slots__ = ("_attachment", "_awaiting", "_common", "_core", "_exchanges", "_failure", "_hint",
-                 "_is_degraded", "_iterations", "_lonely_rounds", "_malformed", "_neighborhood",
-                 "_reason", "_round", "_saves", "_seen_clock", "_started_s", "_story", "_tries",
-                 "phase")  # fmt: skip
+                 "_is_degraded", "_iterations", "_logged_state", "_lonely_rounds", "_malformed",
+                 "_neighborhood", "_reason", "_round", "_saves", "_seen_clock", "_started_s",
+                 "_story", "_tries", "phase")  # fmt: skip
 
     def __init__(self, settings: NodeSettings, gate: Admission) -> None:
         self._core = Core(settings)
@@ -108,6 +111,7 @@ class Machine(Hooks, ABC):
         self._malformed = 0
         self._is_degraded = False
         """Whether the training thread has stalled."""
+        self._logged_state = "up"
         self._lonely_rounds = 0
         self._seen_clock = 0
         self._started_s = 0.0
@@ -133,6 +137,7 @@ class Machine(Hooks, ABC):
         else:
             self._on_control(event)
         self._follow()
+        self._log_state(event.lost_s if isinstance(event, ev.Thawed) else None)
         self.validate()
         return self._core.take()
 
@@ -209,6 +214,20 @@ class Machine(Hooks, ABC):
             if self._attachment is not None:
                 self._attachment.membership.set_degraded(event.is_stalled)
             self._core.log(schema.NodeDegraded(is_degraded=event.is_stalled))
+
+    def _log_state(self, slept_s: float | None) -> None:
+        """Logs that the node waits long for its peers, has paused, goes on or has woken up."""
+        state: Literal["waiting", "up", "paused"] = "up"
+        if self.phase is Phase.GATHERING and self._core.now > self._started_s + WAITING_S:
+            state = "waiting"
+        elif self.phase is Phase.PAUSED or (self._logged_state == "paused" and self._is_paused()):
+            state = "paused"  # also while it scores or saves
+        if (slept_s or state != self._logged_state) and self.phase not in (
+            Phase.IDLE,
+            Phase.CLOSED,
+        ):
+            self._logged_state = state
+            self._core.log(schema.StateChanged(state=state, slept_s=slept_s))
 
     def _start(self, event: ev.Started) -> None:
         self._enter(Cause.STARTED)
@@ -333,8 +352,8 @@ class Machine(Hooks, ABC):
         self._let_go()
         self._exchanges.discard(self._exchanges.take(), "finished")
         for peer, link in self._neighborhood.links.items():
-            was_sent = not link.left and self._neighborhood.say_leave(link)
-            if was_sent and link.outward is not Outward.DOWN:
+            was_sent = self._neighborhood.say_leave(link)  # one that has left may still be draining
+            if was_sent and not link.left and link.outward is not Outward.DOWN:
                 self._awaiting.add(peer)
         if self._attachment is not None:
             self._attachment.leave()
@@ -486,6 +505,7 @@ class Machine(Hooks, ABC):
                 self._neighborhood.blame(link)
 
     def _heard(self, link: Link) -> None:
+        link.heard_s = self._core.now
         if self._attachment is not None:
             self._attachment.membership.heard(link.peer)
 
@@ -550,6 +570,15 @@ class Machine(Hooks, ABC):
         """Returns whether weights may be sent to the neighbor `peer` now."""
         link = self._neighborhood.links.get(peer)
         return link is not None and link.is_ready
+
+    def ready(self) -> tuple[str, ...]:
+        """Returns the neighbors that are connected."""
+        return self._neighborhood.ready()
+
+    def sender_of(self, call: ev.Received) -> str | None:
+        """Returns the neighbor from which a message has come, if that has shaken hands."""
+        peer = self._neighborhood.routes.get(call.route)
+        return peer if call.caller in (None, peer) else None
 
     def awaits(self, peer: str) -> bool:
         """Returns whether this node still expects to be connected to `peer`.

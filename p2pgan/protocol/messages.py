@@ -10,7 +10,7 @@ can be read and refused. Every text and number has a bound, each bound a name an
     Expect, Release, Done, Elapsed,
     Fetch, Readiness, Offer,
     Standing, Branch, Inquire,
-    Leave, LeaveAck                    ->
+    Telling, Leave, LeaveAck           ->
                                        <-       Welcome, Refuse, Credit, VectorAck, Invitation,
                                                 Begun, Leave, LeaveAck
     AskStart, StartPart,
@@ -25,10 +25,10 @@ from typing import Annotated, Final, Literal, get_args
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from p2pgan.record.schema import MissingReason
+from p2pgan.record.schema import Account, MissingReason
 from p2pgan.types import MOST_WEIGHT, Net
 
-PROTOCOL_VERSION: Final = 8
+PROTOCOL_VERSION: Final = 9
 """Increase this with every change of a message or of its meaning. Nodes must agree on it."""
 
 MAX_NAME_CHARS: Final = 128
@@ -600,6 +600,10 @@ class ReadLog(_Message, frozen=True, kw_only=True, tag="read_log"):
 
     begin: Count
     """The number of bytes that the reader already has."""
+    node: Name | None = None
+    """A neighbor of the receiver that takes no calls, if the request is for its log."""
+    reader: Name | None = None
+    """For whom the sender asks, if it only passes a request on. The reply repeats its `clock`."""
 
 
 class LogPart(_Message, frozen=True, kw_only=True, tag="log_part"):
@@ -611,6 +615,16 @@ class LogPart(_Message, frozen=True, kw_only=True, tag="log_part"):
     """The offset of `data`; less than requested if the log is shorter."""
     data: Annotated[bytes, msgspec.Meta(max_length=MAX_LOG_BYTES)]
     """The log bytes, compressed with zlib; empty if there are no more for now."""
+
+
+class Telling(_Message, frozen=True, kw_only=True, tag="account"):
+    """Carries a site's account to the other members of its group."""
+
+    number: Count
+    """It rises with each account of that site."""
+    account: Account
+    reached: tuple[Name, ...] = ()
+    """The members that need not be told."""
 
 
 class Ping(_Message, frozen=True, kw_only=True, tag="ping"):
@@ -735,6 +749,8 @@ class Summand(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The id of the roster (set of participants) for which it masked its sums; 0 if none."""
     key: Annotated[bytes, msgspec.Meta(max_length=MASK_KEY_BYTES)] = b""
     """The key of its self-mask, once revealed. A node reveals only one, ever."""
+    cover: Annotated[float, msgspec.Meta(ge=0, le=1)] = 1.0
+    """Its test images, rounded down, as a share of those that hide a single image in a sum."""
 
 
 class Summing(_Message, frozen=True, kw_only=True, tag="summing"):
@@ -883,6 +899,7 @@ Message = (
     | StartPart
     | ReadLog
     | LogPart
+    | Telling
     | Talk
     | News
     | Orders

@@ -12,6 +12,8 @@ from msgspec.structs import asdict, replace
 from p2pgan.config.scorers import scorer_of, shown_metrics
 from p2pgan.files import natural
 from p2pgan.record import schema, verdict
+from p2pgan.record.order import RecordClock
+from p2pgan.record.presence import Presence
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
 from p2pgan.record.scores import (
@@ -25,6 +27,7 @@ from p2pgan.record.scores import (
     lack_tests,
     mean_fid,
     mean_uncertainty,
+    point_of,
     spread,
     stand_apart,
 )
@@ -53,18 +56,16 @@ class RunHistory:
     def __init__(self) -> None:
         self.settings: dict[str, Any] = {}
         self.starts: list[RunStarted] = []
-        self.is_virtual = False
+        self.clock, self.presence = RecordClock(), Presence()
         self.hostile: set[str] = set()
-        self.crashed: set[str] = set()
-        """Nodes that the simulator has crashed and not restarted."""
         self.diverged: set[str] = set()
         """Nodes whose latest score or losses are not finite."""
-        self.ends: dict[str, str] = {}
+        self.ends = self.presence.ends
         """The stop reason of each started node; empty until the node stops."""
         self.warnings: dict[str, list[str]] = {}
         """What each node has warned of when it last stopped."""
-        self.seen: dict[str, datetime] = {}
-        """When each node wrote its last record."""
+        self.controls: dict[str, str] = {}
+        """The control address of each daemon that has not stopped."""
         self.stopped_s = 0.0
         """The time of the last stop, on the run's clock."""
         self.spent_s = 0.0
@@ -72,7 +73,8 @@ class RunHistory:
         self._worked: datetime | None = None
         self.latest, self.curve = LatestScores(), ScoreCurve()
         self.comparability = Comparability()
-        self._lost: dict[str, datetime] = {}
+        self._restored: dict[str, int] = {}
+        """The iterations of each node that has resumed, until it ends a round."""
         self._used_s: dict[str, float] = {}
         """The part of the time limit that had passed at each node's latest round."""
         self._times = 1.0
@@ -96,19 +98,18 @@ class RunHistory:
     def add(self, record: Record) -> None:
         """Updates the history with the next record."""
         node, kind = record.node, record.kind
-        if kind != "fault_injected":  # the simulator writes these in the node's name
-            self.seen[node] = record.wall
         if kind in VECTORS or kind == "traffic":
+            if node in self.presence.doubts:
+                self.presence.has_written(node)
             return
         self._spend(record)
+        if isinstance(body := record.body, schema.RoundFinished):
+            self._add_round(node, body, record)
+            return
+        self.clock.see(record)
+        self.presence.add(node, body, self.clock.since_s(record))
         self.latest.add(record)
-        match body := record.body:
-            case schema.RoundFinished():
-                self._used_s[node] = body.used_s or 0.0
-                if _is_finite(body.loss_d) or _is_finite(body.loss_g):
-                    self._had_losses.add(node)
-                elif node in self._had_losses and node != COORDINATOR:
-                    self.diverged.add(node)
+        match body:
             case Scores():
                 self._add_scores(node, body, record.time_s)
             case schema.Consensus():
@@ -118,22 +119,29 @@ class RunHistory:
                 self.starts.append(body)
                 self.settings = self.settings or body.config
                 self._times = max(self._times, figure_in(body.config, "score", "times"))
-                self.is_virtual = body.time == "virtual"
             case schema.Averaged() | schema.Agreed():
                 self.comparability.add(record)
+            case schema.CheckpointRestored():
+                self._restored[node] = body.iterations
             case schema.NodeStarted():
-                self.ends[node] = ""
-                self.crashed.discard(node)
                 self.diverged.discard(node)
+                self.controls |= {node: body.control} if body.control else {}
             case schema.NodeStopped():
-                self.ends[node], self.stopped_s = body.reason, record.time_s
-                self.warnings[node] = body.warnings or []
+                self.controls.pop(node, None)
+                self.stopped_s, self.warnings[node] = record.time_s, body.warnings or []
             case schema.FaultInjected(fault="attack"):
                 self.hostile.add(node)
-            case schema.FaultInjected(fault="crash") if not self.ends.get(node):
-                self.crashed.add(node)
-            case schema.PeerLost() if body.reason not in ("left", "detached"):
-                self._lost[body.peer] = record.wall
+
+    def _add_round(self, node: str, body: schema.RoundFinished, record: Record) -> None:
+        self.clock.see(record)
+        self.presence.add_round(node, self.clock.since_s(record))
+        self._used_s[node] = body.used_s or 0.0
+        # After a resume, only the exchange of a round may be left, which has no losses.
+        has_trained = body.iterations != self._restored.pop(node, None)
+        if _is_finite(body.loss_d) or _is_finite(body.loss_g):
+            self._had_losses.add(node)
+        elif has_trained and node in self._had_losses and node != COORDINATOR:
+            self.diverged.add(node)
 
     def _spend(self, record: Record) -> None:
         if record.kind == "run_outcome":  # a simulation logs it after it has judged the result
@@ -145,8 +153,7 @@ class RunHistory:
             self.spent_s, self._worked = self.spent_s + passed_s * (not is_pause), record.wall
 
     def _have_all_ended(self) -> bool:
-        running = (node for node, end in self.ends.items() if not end)
-        return all(node in self.gone for node in running)
+        return self.gone >= {node for node, end in self.ends.items() if not end}
 
     def _add_scores(self, node: str, body: Scores, time_s: float) -> None:
         if body.fid is not None and math.isfinite(body.fid):
@@ -180,13 +187,17 @@ class RunHistory:
         return self.stopped_s if self.is_virtual else None
 
     @property
-    def gone(self) -> set[str]:
-        """The ids of the nodes that died without logging a stop.
+    def is_virtual(self) -> bool:
+        return self.clock.is_virtual
 
-        Either the simulator crashed them, or a peer reported them lost after their own last record.
-        """
-        silent = {node for node, wall in self._lost.items() if wall > self.seen.get(node, wall)}
-        return {node for node in self.crashed | silent if self.ends.get(node) == ""}
+    @property
+    def gone(self) -> set[str]:
+        return self.presence.gone
+
+    def scores(self) -> dict[str, Scores]:
+        """Returns each node's latest scores, or its checkpoint's if others go on without it."""
+        gone = self.gone
+        return self.latest.without(() if gone == self.ends.keys() and not self.is_virtual else gone)
 
     def counted(self) -> dict[str, Scores]:
         """Returns, by node id, the latest scores that count toward the run's mean score.
@@ -194,7 +205,7 @@ class RunHistory:
         Simulated attackers are left out. A node that died is represented by the scores of its last
         checkpoint. Ids are in natural order (`2` before `10`).
         """
-        last = self.latest.without(self.gone)
+        last = self.scores()
         return {node: last[node] for node in sorted(last.keys() - self.hostile, key=natural)}
 
     def task_metrics(self) -> dict[str, dict[str, float]]:
@@ -220,14 +231,21 @@ class RunHistory:
         ends = [replace(one, time_s=max(one.time_s or 0.0, self._stepped_s)) for one in points[-1:]]
         return [*points[:-1], *ends]
 
+    def before_last_step(self) -> ScorePoint | None:
+        """Returns the scores with which the training has ended, if a last step has followed."""
+        counted, trained = self.counted(), self.curve.last()
+        stepped = [trained[n] for n, one in counted.items() if one.after and n in trained]
+        return point_of(stepped) if stepped else None
+
     def standing(self, *, is_live: bool) -> RunStatus:
         """Returns the run's status, such as `running`, `finished` or `stopped`.
 
         `is_live` says whether records may still be appended to the log.
         """
         ends = {end for node, end in self.ends.items() if end != "crash"} - {""}
-        is_open = not ends or len(self.gone) < sum(not end for end in self.ends.values())
-        if not self.seen:
+        awaited = {node for node, end in self.ends.items() if not end} - self.gone
+        is_open = not ends or bool(awaited)
+        if not self.clock.has_begun:
             return "empty"
         if is_open and (is_live or not ends):
             return "running" if is_live else "silent"

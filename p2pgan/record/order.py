@@ -268,24 +268,38 @@ class RecordClock:
     """Converts the timestamps of log records to times for display.
 
     Real runs show the time of day (UTC), and simulations with a virtual clock show simulated
-    seconds. Call `see` with the log's first record before anything else.
+    seconds. Lockstep's time stands still between a stop and a resume. Call `see` with each record.
     """
 
     def __init__(self) -> None:
-        self.is_virtual = False
+        self.is_virtual = self.is_lockstep = False
         self._first: datetime | None = None
+        self._last: datetime | None = None
+        self._paused_s = 0.0
 
     def see(self, record: Record) -> None:
         if self._first is None:
             self._first = record.wall
         if isinstance(record.body, RunStarted):
             self.is_virtual |= record.body.time == "virtual"
+            self.is_lockstep = not (record.node or self.is_virtual)
+            if self.is_lockstep and self._last:
+                self._paused_s += (record.wall - self._last).total_seconds()
+        self._last = record.wall
+
+    @property
+    def has_begun(self) -> bool:
+        return self._first is not None
 
     def since_s(self, record: Record) -> float:
         """Returns the seconds from the start of the run to `record`."""
         if self.is_virtual:
             return record.time_s
-        return (record.wall - self._first).total_seconds() if self._first else 0.0
+        return (record.wall - self._first).total_seconds() - self._paused_s if self._first else 0.0
+
+    def at_s(self, unix_s: float) -> float:
+        """Returns a moment of real time as seconds from the start of the run."""
+        return unix_s - self._first.timestamp() if self._first else 0.0
 
     def on_first_day(self, of_day: time) -> datetime:
         """Combines a time of day (UTC) with the date on which the run began."""

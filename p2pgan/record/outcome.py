@@ -54,6 +54,9 @@ _EXPLAINED_BY: Final = {
     ),
 }
 
+_BEHIND: Final = 0.9
+"""A peer is named if it finishes with less than this share of the run's iterations."""
+
 MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
 """Records that prove contact with a neighbor."""
 
@@ -262,7 +265,7 @@ def assess(facts: Facts) -> RunOutcome:
         confirmed=sorted(holders, key=natural),
         sites=sorted(everybody - missing, key=natural),
         missing=sorted(missing - {COORDINATOR}, key=natural),
-        iterations=max((one.iterations for one in nodes.values()), default=0),
+        iterations=max((one.iterations for one in _deciding(facts)), default=0),
         iterations_asked=iterations_asked,
         trained_s=max((one.used_s for one in nodes.values()), default=0.0) if asked_s else None,
         asked_s=asked_s,
@@ -375,6 +378,7 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
         yield Problem(code=code, nodes=[node])
     if stop.reason != "finished":
         return
+    yield from _shortfall(node, facts, run)
     yield from _problems_of_shares(node, facts, run)
     if facts.confirmed and facts.confirmed.is_fetched:  # it was cut off, and not its neighbors
         yield from [Problem(code="absent", nodes=[node])] * facts.is_alone
@@ -386,6 +390,17 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
         yield Problem(code="unconfirmed", nodes=[node], text=text, remedy=remedy)
     elif vote and not is_majority(vote.holders, vote.members):
         yield Problem(code="apart", nodes=[node])
+
+
+def _shortfall(node: str, facts: NodeFacts, run: Facts) -> Iterator[Problem]:
+    """Yields a peer that has ended with the others, long before its own iterations were made."""
+    asked = 0 if figure_in(run.settings, "minutes") else int(figure_in(run.settings, "iterations"))
+    is_peer = COORDINATOR not in (*run.nodes, *facts.heard)
+    is_excused = figure_in(run.settings, "score", "patience") or not facts.heard
+    if is_peer and 0 < facts.iterations < _BEHIND * asked and not is_excused:
+        text = f"`{node}` has made only {facts.iterations:,} of {asked:,} iterations"
+        remedy = "give it a faster machine"
+        yield Problem(code="fell_behind", nodes=[node], text=text, remedy=remedy)
 
 
 def _problems_with_neighbors(node: str, facts: NodeFacts, run: Facts) -> Iterator[Problem]:

@@ -21,7 +21,9 @@ RUN/pictures/                           samples and curves
 """
 
 import math
+import time
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final, Self
@@ -370,11 +372,23 @@ def is_live(log: Log, now_s: float, recorded_s: float = math.inf, round_s: float
     """
     if is_summed_up(log):
         return False
-    folders = [file.parent for file in log.event_files()] if isinstance(log, RunDirectory) else []
-    if any(map(is_in_use, folders)):
+    running = processes_of(log)
+    if any(running.values()):
         return True
     idle_s = now_s - min(last_written_s(log), recorded_s)
-    return idle_s < max(QUIET_S, _QUIET_ROUNDS * round_s) and not any(map(is_abandoned, folders))
+    return idle_s < max(QUIET_S, _QUIET_ROUNDS * round_s) and not running
+
+
+def processes_of(log: Log) -> dict[str, bool]:
+    """Returns whether each daemon of this machine runs or was killed; "" stands for the whole run.
+
+    Those that have ended in order, or that run elsewhere, are left out.
+    """
+    if not isinstance(log, RunDirectory):
+        return {}
+    folders = {"": log.path} | {folder.name: folder for folder in log.path.glob("nodes/*")}
+    running = {node: is_in_use(folder) for node, folder in folders.items()}
+    return {node: runs for node, runs in running.items() if runs or is_abandoned(folders[node])}
 
 
 def last_written_s(log: Log) -> float:
@@ -388,6 +402,31 @@ def _written_s(log: Path) -> float:
         return log.stat().st_mtime
     except FileNotFoundError:
         return log.parent.stat().st_mtime
+
+
+_WAITING: Final = ".new.waiting.part"
+"""The note of a node that waits for the others. Such a name leaves a folder empty."""
+
+WAITING_S: Final = 10.0
+"""For how long that note holds."""
+
+
+def note_waiting(folder: Path, text: str) -> None:
+    """Tells the views for whom a node waits before its run begins, or that it waits no more."""
+    with suppress(OSError, RecordError):
+        if text:
+            write_text_atomic(folder / _WAITING, text)
+        else:
+            (folder / _WAITING).unlink()
+
+
+def waiting_in(folder: Path) -> list[str]:
+    """Returns the notes of the nodes that wait in a folder, or in those just below it."""
+    notes = []
+    for path in (folder / _WAITING, *folder.glob(f"*/{_WAITING}")):
+        with suppress(OSError), path.open(errors="replace", encoding="utf-8") as file:
+            notes += [file.read(500)] * (time.time() - path.stat().st_mtime < WAITING_S)
+    return notes
 
 
 EARLIER: Final = "earlier"

@@ -167,6 +167,50 @@ class NodeDegraded(Body, frozen=True, kw_only=True):
     """Whether the training hangs from now on."""
 
 
+NodeState = Literal[
+    "unknown", "waiting", "up", "paused", "asleep", "degraded", "suspect", "dead", "stopped",
+    "finished",
+]  # fmt: skip
+"""`waiting`: for the others to start. `degraded`: its training hangs. `suspect`: out of reach."""
+
+
+class StateChanged(Body, frozen=True, kw_only=True):
+    """A node waits for the others to start, has paused or goes on, or has woken up."""
+
+    state: Literal["waiting", "up", "paused"]
+    """Its state from now on."""
+    slept_s: float | None = None
+    """For how long its process has just stood still."""
+
+
+STATES_TOLD: Final = 24
+"""The most changes of state in an account, and the most losses of a neighbor."""
+
+_Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
+_Count = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
+
+
+class Account(Body, frozen=True, kw_only=True):
+    """Another site of the group has told how it fares. Times are seconds before this record."""
+
+    site: str
+    """Id of the site."""
+    valid_s: _Seconds
+    """For how long the account holds if no other follows."""
+    round: _Count
+    """Rounds finished."""
+    iterations: _Count
+    """Iterations so far."""
+    states: list[tuple[_Seconds, NodeState]]
+    """When it has entered its latest states."""
+    links: dict[str, tuple[_Count, _Count, _Count, _Count]]
+    """For each neighbor, the vectors and bytes sent to it, and those received from it."""
+    other_bytes: _Count
+    """The payload of its other messages, such as feedback."""
+    lost: list[tuple[str, _Seconds, _Seconds | None]]
+    """Its latest losses of a neighbor, each with its start and any end."""
+
+
 class PeerJoined(Body, frozen=True, kw_only=True):
     """A peer was accepted after its handshake."""
 
@@ -230,6 +274,8 @@ class PeerLost(Body, frozen=True, kw_only=True):
     """Id of the peer."""
     reason: str
     """Reason for the loss: `left`, `silent`, …"""
+    silent_s: float | None = None
+    """For how long nothing had come from the peer, if that is a second or more."""
 
 
 class PeerRefused(Body, frozen=True, kw_only=True):
@@ -700,6 +746,8 @@ AnyBody = (
     | NodeStopped
     | RunOutcome
     | NodeDegraded
+    | StateChanged
+    | Account
     | PeerJoined
     | LinkChanged
     | PeerSuspected

@@ -198,14 +198,14 @@ class ScoreCurve:
             first = min(self._held)
             together = self._held.pop(first)
             self._count -= len(together)
-            self._points[first] = _point(together.values())
+            self._points[first] = point_of(together.values())
 
     def last(self) -> dict[str, Score]:
         """Returns the latest score of each node."""
         return {node: score for node, (_, score) in self._last.items()}
 
     def points(self) -> dict[float, ScorePoint]:
-        held = {when: _point(together.values()) for when, together in self._held.items()}
+        held = {when: point_of(together.values()) for when, together in self._held.items()}
         return dict(sorted((self._points | held).items()))
 
     def points_at(
@@ -223,7 +223,7 @@ class ScoreCurve:
             return []
         end = max(points)
         if last:
-            points[end] = _point(last)
+            points[end] = point_of(last)
         return [
             msgspec.structs.replace(point, time_s=when)
             for when, point in points.items()
@@ -231,7 +231,8 @@ class ScoreCurve:
         ]
 
 
-def _point(scores: Collection[Score]) -> ScorePoint:
+def point_of(scores: Collection[Score]) -> ScorePoint:
+    """Returns the mean and range of some nodes' scores."""
     return ScorePoint(
         iterations=max(score.iterations for score in scores),
         nodes=len(scores),

@@ -1,7 +1,7 @@
 """Messages and bytes by kind, measured from the log and compared with predictions.
 
-A node's `traffic` records are used if it has any, else its sent vectors. Predictions come from
-`p2pgan.request.traffic_formulas`, since they need model sizes.
+Vectors count by their own records, which no crash loses, and other messages by `traffic` records.
+Predictions come from `p2pgan.request.traffic_formulas`, since they need model sizes.
 """
 
 from collections import Counter
@@ -147,8 +147,11 @@ class MeasuredTraffic:
         """
         total: dict[str, Tally] = {}
         for node in {**self._vectors, **self._told}:
-            counts = self._vectors.get(node, {}) | self._told.get(node, {})
-            for kind, tally in counts.items():
+            told = self._told.get(node, {})
+            for kind, tally in (told | self._vectors.get(node, {})).items():
+                if kind in told and (size := told[kind].bytes) is not None:
+                    headers = size - told[kind].payload_bytes
+                    tally = msgspec.structs.replace(tally, bytes=tally.payload_bytes + headers)
                 _count(total, kind, tally)
         ordered = [kind for kind in DIRECTIONS if kind in total]
         return {kind: total[kind] for kind in (*ordered, *sorted(total.keys() - set(ordered)))}

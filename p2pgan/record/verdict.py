@@ -125,12 +125,21 @@ class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.title}{detail}{f'; {self.remedy}' if self.remedy else ''}"
 
 
-def status_and_title(logged: RunStatus, outcome: RunOutcome | None) -> tuple[RunStatus, str]:
-    """Returns how a run stands. Its outcome may say that it finished without its stopped nodes."""
+def status_and_title(
+    verdict: RunVerdict, outcome: RunOutcome | None, *, has_died: bool = True
+) -> tuple[RunStatus, str]:
+    """Returns how a run stands. Its outcome may say that it finished without its stopped nodes.
+
+    Unless a node `has_died`, a log that breaks off may be an old copy of one that goes on.
+    """
+    logged = verdict.standing
     if outcome is None:
-        return logged, _STATUS_TITLES[logged]
+        is_unknown = logged == "silent" and not has_died
+        return logged, "No recent records" if is_unknown else _STATUS_TITLES[logged]
     has_finished = logged == "stopped" and outcome.state == "finished"
-    return "finished" if has_finished else logged, outcome.state.capitalize()
+    is_useless = outcome.state == "finished" and verdict.trend == "failed"
+    title = outcome.state.capitalize() + ", but its generator has failed" * is_useless
+    return "finished" if has_finished else logged, title
 
 
 def trend(

@@ -12,7 +12,7 @@ from p2pgan.errors import CheckpointError
 from p2pgan.files import made_whole, replace_file
 from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, Rating, about_of, encode
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.gan.scoring.sums import SharedReference
+from p2pgan.gan.scoring.sums import SharedReference, images_min
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.scoring import as_logged, scores_record
@@ -92,6 +92,21 @@ def keep_before_divergence(plan: Plan, directory: RunDirectory) -> None:
 
 # --------------------------------------------------------------------------------------------------
 # The scores that a run logs: the same in daemons and in both simulators.
+
+
+def cover_of(plan: Plan, node: str) -> float:
+    """Returns a node's test images as a share of those that hide a single one in a sum.
+
+    Others learn it, so the number is rounded down to a power of two, and a private run has only 0
+    and 1. At 0, the node adds nothing to the sum.
+    """
+    if plan.gives_sums(node):
+        return 1.0
+    if not isinstance(plan, LoadedPlan) or plan.config.privacy.is_on:
+        return 0.0
+    count = len(plan.tests.get(node, ()))
+    rounded = 1 << (count.bit_length() - 1) if count > 1 else 0
+    return rounded / images_min(plan.scoring.scorer.features)
 
 
 def scores_for_log(

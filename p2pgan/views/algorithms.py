@@ -13,7 +13,7 @@ from p2pgan.config.scorers import OF_SINGLE, scorer_of
 from p2pgan.config.sites import dataset_text
 from p2pgan.errors import P2PGanError
 from p2pgan.record.history import RunHistory
-from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.record.rundir import EARLIER, Log, RunDirectory, earlier_runs
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import is_own
 from p2pgan.views.site_names import beginning_of, relabeled
@@ -127,8 +127,7 @@ def setup_of(log: Log, history: RunHistory) -> dict[str, str]:
         with suppress(OSError, ValueError):
             setup["overlay"] = decode(log.overlay_json.read_bytes(), type=_Overlay).graph.name
     if history.starts:
-        is_simulated = "" in history.seen  # only a simulator logs for the run as a whole
-        kind = "lockstep" if is_simulated else "daemons"
+        kind = "lockstep" if history.clock.is_lockstep else "daemons"
         setup["clock"] = "virtual" if history.is_virtual else kind
     return setup
 
@@ -139,6 +138,14 @@ class _Graph(Struct):
 
 class _Overlay(Struct):
     graph: _Graph
+
+
+def edition_text(log: Log, settings: Mapping[str, Any]) -> str:
+    """Returns the number of a group's edition, and where its earlier results are; else nothing."""
+    number = str(settings.get("edition") or "").partition("-")[0]
+    earlier = earlier_runs(log) if isinstance(log, RunDirectory) else []
+    places = ", ".join(f"{EARLIER}/{one.path.name}" for one in reversed(earlier))
+    return f"{number or 'latest'}, after {places}" if places else number
 
 
 def has_partial_views(settings: Mapping[str, object], nodes: int) -> bool:

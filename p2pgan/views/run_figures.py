@@ -47,15 +47,18 @@ def run_charts(summary: RunSummary, *, by_time: bool = False) -> list[Chart]:
         return (point.time_s if by_time else point.iterations) or 0
 
     charts = []
+    step = {"last step": at(curves.scores[-1])} if curves.trained and curves.scores else {}
     for key, metric in metrics_of(curves.scorer).items():
         spreads, is_main = [(at(one), getattr(one, key)) for one in curves.scores], key == "fid"
+        if curves.trained and spreads:  # the last step is no part of the training's curve
+            spreads.insert(-1, (spreads[-1][0], getattr(curves.trained, key)))
         diverged = [when for when, spread in spreads if is_main and math.isnan(spread.mean)]
         chart = Chart(
             x=x,
             y=curves.metric if is_main and curves.metric else metric.title,
             series=[Line("", [(when, of.mean, of.min, of.max) for when, of in spreads])],
             levels={"real images": real_fid} if is_main and 0 < real_fid < math.inf else {},
-            moments={"diverged": diverged[0]} if diverged else {},
+            moments={"diverged": diverged[0]} if diverged else step,
             faults=faults,
             log=is_main,
             from_zero=not is_main,
@@ -66,14 +69,17 @@ def run_charts(summary: RunSummary, *, by_time: bool = False) -> list[Chart]:
             Line.plain(name, ((at(one), getattr(one, net)) for one in curves.consensus))
             for net, name in networks_of(curves.scorer).items()
         ]
-        charts.append(Chart(x, "consensus distance", lines, faults=faults, from_zero=True))
+        charts.append(
+            Chart(x, "consensus distance", lines, moments=step, faults=faults, from_zero=True)
+        )
     return charts
 
 
 def shaded(summary: RunSummary) -> list[Span]:
-    """Returns the times of the simulated faults that a chart shades."""
-    end_s = summary.virtual_s or summary.wall_s
+    """Returns the times of the faults that a chart shades: simulated ones, or else cuts."""
+    end_s = summary.virtual_s or summary.end_s
     spans = [(one.from_s, one.to_s or end_s) for one in summary.outages if one.fault != "attack"]
+    spans = spans or [span for one in summary.diagnosis.findings for span in one.spans]
     return spans if len(spans) <= SHADED_MAX else []
 
 

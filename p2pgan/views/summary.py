@@ -1,4 +1,4 @@
-"""The one reading of a log that all views share, and the summary that it gives."""
+"""The one state of a run that all views draw, and the summary that it gives."""
 
 import math
 import time
@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any, Protocol, Self, cast
+from typing import Any, Literal, Protocol, Self, cast
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -16,10 +16,9 @@ from p2pgan.errors import P2PGanError
 from p2pgan.files import natural
 from p2pgan.record import schema
 from p2pgan.record.history import RunHistory, figure_in
-from p2pgan.record.order import RecordClock
-from p2pgan.record.problems import told_once, worded
-from p2pgan.record.rundir import Log, RunDirectory, is_live, skimmed_gulps
-from p2pgan.record.schema import UNRECORDED, VECTORS, Record, RunOutcome, Tally
+from p2pgan.record.problems import told_once, traffic_text, worded
+from p2pgan.record.rundir import Log, RunDirectory, is_live, processes_of, skimmed_gulps
+from p2pgan.record.schema import UNRECORDED, VECTORS, NodeState, Record, RunOutcome, Tally
 from p2pgan.record.scores import (
     OfAll,
     Recognitions,
@@ -32,8 +31,10 @@ from p2pgan.record.traffic import count_sent
 from p2pgan.record.verdict import RunStatus, RunVerdict, status_and_title
 from p2pgan.stored.summaries import unlogged_warnings
 from p2pgan.text.escaping import printable
-from p2pgan.text.wording import count_text, names_text
+from p2pgan.text.wording import bytes_text, count_text, names_text
 from p2pgan.types import COORDINATOR
+from p2pgan.views.algorithms import edition_text, traits_of
+from p2pgan.views.course import Course
 from p2pgan.views.diagnosis.diagnosis import TOO_LARGE_REMEDY, apart_findings, diagnose
 from p2pgan.views.diagnosis.evidence import Evidence
 from p2pgan.views.diagnosis.findings import Diagnosis, Finding, warning
@@ -42,7 +43,7 @@ from p2pgan.views.site_names import ids_in
 from p2pgan.views.stored_outcome import outcome_of
 from p2pgan.views.troubles import NodeTroubles, Outage, Troubles
 from p2pgan.views.vectors.accounts import Drop, OpenVector, OpenVectors
-from p2pgan.views.vectors.exchanges import NodeTraffic, VectorTally, tally
+from p2pgan.views.vectors.exchanges import Edge, NodeTraffic, VectorTally, tally
 
 SETTINGS = ("algorithm", "dataset", "partition", "seed", "minutes")
 """Keys of the configuration that a summary repeats."""
@@ -50,6 +51,12 @@ SETTINGS = ("algorithm", "dataset", "partition", "seed", "minutes")
 
 _TOTALS = ("sent", "received", "mixed", "judged", "discarded", "dropped", "bytes_sent")
 """The counts of a summary that are sums over all links."""
+
+
+_ENDINGS = {"dead": "died", "degraded": "stuck", "suspect": "out of reach", "up": "running"}
+
+_OF_PEERS = frozenset({"peer_suspected", "peer_lost"})
+"""The kinds of record after which any record of the peer is news."""
 
 
 class ConsensusPoint(msgspec.Struct, frozen=True, kw_only=True):
@@ -62,6 +69,8 @@ class ConsensusPoint(msgspec.Struct, frozen=True, kw_only=True):
     """Virtual seconds, if the run is in virtual time."""
     g: float | None
     d: float | None
+    is_after: bool = False
+    """Whether the last step had begun, so that the training alone did not give it."""
 
 
 class Curves(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,6 +78,8 @@ class Curves(msgspec.Struct, frozen=True, kw_only=True):
 
     scores: list[ScorePoint]
     consensus: list[ConsensusPoint]
+    trained: ScorePoint | None = None
+    """The scores at the end of the training, if a last step has given those that end `scores`."""
     scorer: str = ""
     """The scorer's name, which determines the names of the scores."""
     metric: str = ""
@@ -79,6 +90,9 @@ class NodeSummary(msgspec.Struct, kw_only=True):
     """A node's progress, latest losses and scores, and counts of weight transfers."""
 
     node: str
+    state: NodeState = "unknown"
+    source: Literal["log", "account", "peers"] = "log"
+    """What tells of it. An account has only its progress and traffic, and peers have no figure."""
     rounds: int = 0
     iterations: int = 0
     loss_d: float | None = None
@@ -98,7 +112,9 @@ class NodeSummary(msgspec.Struct, kw_only=True):
     @property
     def ending(self) -> str:
         """How the node ended, as text for the user, such as `finished` or `died`."""
-        return {None: "no end on record", "crash": "died"}.get(self.stopped, self.stopped or "")
+        if self.state == "stopped" and self.stopped:
+            return self.stopped
+        return _ENDINGS.get(self.state, self.state)
 
     @property
     def fid_all(self) -> float | None:
@@ -120,6 +136,8 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     run: str
     settings: dict[str, Any]
     """Algorithm, data set, partition, seed and minutes, if the log or `run.toml` has them."""
+    edition: str = ""
+    """The number of a group's edition, and where the earlier ones are."""
     nodes: list[NodeSummary]
     rounds: int
     """The coordinator's rounds if it has a log, else the maximum over nodes."""
@@ -127,8 +145,10 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The coordinator's iterations if it has a log, else the maximum over nodes."""
     wall_s: float
     """Seconds from the first record to the last."""
+    end_s: float = 0.0
+    """The time of the last record on the run's clock, to which all other times refer."""
     spent_s: float = 0.0
-    """The same without pauses, which is how long the run has taken."""
+    """`wall_s` without pauses, which is how long the run has taken."""
     virtual_s: float | None = None
     """Virtual seconds until the last node stopped, in virtual time."""
     records: int
@@ -146,7 +166,10 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """Duplicates refused."""
     bytes_sent: int
     payload_bytes: int = 0
-    """The run's traffic: `bytes_sent`, and the images and feedback in `unrecorded`."""
+    """The run's traffic: `bytes_sent`, the images and feedback in `unrecorded`, and what the
+    accounts of other sites tell."""
+    traffic: str = ""
+    """The same in words, which say whose traffic is known."""
     unrecorded: dict[str, Tally]
     """Counts by kind of the messages without individual records, such as MD-GAN's batches."""
     on_way: list[OpenVector]
@@ -190,7 +213,13 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def standing(self) -> RunStatus:
-        return status_and_title(self.verdict.standing, self.outcome)[0]
+        return status_and_title(self.verdict, self.outcome)[0]
+
+    @property
+    def title(self) -> str:
+        """How the run stands, as a heading."""
+        has_died = any(node.state == "dead" for node in self.nodes)
+        return status_and_title(self.verdict, self.outcome, has_died=has_died)[1]
 
     @property
     def is_timed(self) -> bool:
@@ -282,7 +311,9 @@ class RunState:
 
     def __init__(self, log: Log) -> None:
         self.log, self._run, self._records = log, "", 0
-        self.history, self.clock, self.timings = RunHistory(), RecordClock(), Timings()
+        self.history, self.course = RunHistory(), Course()
+        self.clock, self.presence = self.history.clock, self.history.presence
+        self.timings = Timings(self.clock)
         self.tally, self.troubles = VectorTally(ids=ids_in(log)), Troubles(self.history)
         self.recognitions = Recognitions()
         self._diagnosis: Diagnosis | None = None
@@ -299,8 +330,8 @@ class RunState:
         self._scores_after: dict[str, schema.Scores] = {}
         self._origins: dict[str, str] = {}
         self._consensus: list[ConsensusPoint] = []
-        self.iterations_at: dict[int, int] = {}
-        """The iterations at the end of each round."""
+        self.is_ending = False
+        """Whether a node has taken the last step since the latest round."""
         self._lost: list[PeerEvent] = []
         self._refused: list[PeerEvent] = []
         self.walls: tuple[datetime, ...] = ()
@@ -322,15 +353,16 @@ class RunState:
                     reader.add(record)
         if not state.history.settings and isinstance(log, RunDirectory):
             state.history.settings = log.read_run_toml()
+        state.settle(time.time())
         return state
 
     def add(self, records: Sequence[Record]) -> None:
         """Consumes the next batch of records, in log order."""
         self.count(records)
-        for record in [record for record in records if record.kind not in VECTORS]:
+        others = [record for record in records if record.kind not in VECTORS]
+        has_doubts = self.presence.doubts or any(one.kind in _OF_PEERS for one in others)
+        for record in records if has_doubts else others:
             self.follow(record)
-        seen = {one.node: one.wall for one in records if one.kind != "fault_injected"}
-        self.history.seen.update(seen)
 
     def count(self, records: Sequence[Record]) -> dict[int, Drop]:
         """Counts and times the transfers of a batch, and returns the drops by their places in it.
@@ -342,42 +374,50 @@ class RunState:
         self._run = self._run or records[0].run
         walls = [*self.walls, *[record.wall for record in records]]
         self.walls = min(walls), max(walls)
-        self.clock.see(records[0])
+        if not self.clock.has_begun:
+            self.clock.see(records[0])
+        self.presence.unsettle()
         self.timings.add_all(records)
         return self.tally.add_all(records)
 
     def follow(self, record: Record) -> None:
         """Notes what a counted record says of its node's progress, scores and health."""
         kind, node, body = record.kind, record.node, cast("Any", record.body)
+        self.history.add(record)
         if kind == "round_finished":  # the frequent kinds skip the slow `match`
+            self.course.add(node, body, self.clock.since_s(record))
+            self.is_ending = False
             self._rounds[node] = body
             self._round_s = (record.wall - self._round_ends.get(node, record.wall)).total_seconds()
             self._round_ends[node] = record.wall
             self._busy_s[node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
-            self.iterations_at.setdefault(body.round, body.iterations)
         elif kind == "traffic":
             if not body.sent.keys().isdisjoint(UNRECORDED):
                 count_sent(self._kinds, body)
                 self.other_bytes = sum(one.payload_bytes for one in self._unrecorded.values())
         elif kind not in VECTORS:
             self._add(record)
-        self.history.add(record)
 
     def _add(self, record: Record) -> None:
-        self.clock.see(record)
         self.troubles.add(record, max(0.0, self.clock.since_s(record)))  # a clock may be set back
         self.recognitions.add(record)
         node, body = record.node, record.body
         match body:
             case schema.Scores() if body.after is not None:
                 self._scores_after[node] = body
+            case schema.RunStarted():
+                self.course.begin(body.config)
             case schema.NodeStarted():
                 self._stopped.pop(node, None)
                 self._round_ends.pop(node, None)
+                self._mirror("up")
             case schema.NodeStopped():
                 self._stopped[node] = body
+                self._mirror(self.presence.state(node))
+            case schema.Averaged():
+                self.is_ending = True
             case schema.Agreed():
-                self._origins[node] = body.origin
+                self._origins[node], self.is_ending = body.origin, True
             case schema.Quality():
                 self.quality[node] = body
             case schema.Consensus():
@@ -387,6 +427,8 @@ class RunState:
                     time_s=record.time_s if self.history.is_virtual else None,
                     g=body.g,
                     d=body.d,
+                    is_after=self.is_ending
+                    or body.round > max(self.course.by_round, default=body.round),
                 )
                 self._consensus.append(point)
             case schema.PeerLost():
@@ -396,10 +438,30 @@ class RunState:
                 reason = f"{who}: {body.reason}"
                 self._refused.append(PeerEvent(node=node, peer=body.peer, reason=reason))
 
+    def _mirror(self, state: NodeState) -> None:
+        """Gives a worker's state to lockstep's coordinator, which is only a mixing matrix."""
+        is_matrix = self.clock.is_lockstep and COORDINATOR not in self.history.ends
+        traits = traits_of(self.history.settings.get("algorithm"))
+        if is_matrix and traits.has_coordinator and state != "dead":
+            self.presence.presume(COORDINATOR, state)
+            self.presence.has_written(COORDINATOR)
+
     @property
     def payload_bytes(self) -> int:
-        """The run's traffic: all networks, images and feedback that were sent."""
-        return sum(row.bytes_sent for row in self.tally.node_traffic()) + self.other_bytes
+        """The run's traffic, as far as it is known: all networks, images and feedback sent."""
+        told = sum(one.other_bytes for one in self.presence.accounts.values())
+        return sum(link.bytes_sent for link in self.links()) + self.other_bytes + told
+
+    def links(self) -> list[Edge]:
+        """Returns what has crossed each link, by the logs, and by the accounts of other sites."""
+        return self.tally.edges_with(self.presence.accounts.values())
+
+    def traffic_text(self, sent_bytes: float) -> str:
+        """Words the traffic of the nodes whose logs or accounts are there."""
+        known, named = {*self.presence.logged, *self.presence.accounts}, self.tally.nodes()
+        if self.clock.is_virtual or self.clock.is_lockstep or known.issuperset(named):
+            return traffic_text(sent_bytes, len({*known, *named} - {COORDINATOR}))
+        return f"{bytes_text(sent_bytes)} sent by {names_text(known)}; the rest is unknown"
 
     @property
     def _unrecorded(self) -> dict[str, Tally]:
@@ -409,17 +471,22 @@ class RunState:
         """Returns the scores and the consensus distance over the run."""
         scorer = scorer_of(self.history.settings)
         metric = own_title(scorer, self.history.task_metrics())
+        if (counted := self.history.counted()) and not any(s.samples for s in counted.values()):
+            metric = metric or "distance"  # stand-ins for networks make no images
         consensus = [
-            replace(point, iterations=point.iterations or self.iterations_at.get(point.round))
+            replace(point, iterations=point.iterations or self.course.by_round.get(point.round))
             for point in self._consensus
         ]
+        scores, trained = self.history.points(), self.history.before_last_step()
         return Curves(
-            scores=self.history.points(), consensus=consensus, scorer=scorer, metric=metric
+            scores=scores, consensus=consensus, trained=trained, scorer=scorer, metric=metric
         )
 
     def evidence(self) -> Evidence:
         """Returns the measured times of the nodes and links."""
-        return Evidence(self.log, self.timings, self.history, self.tally)
+        outages = (one for one in self.troubles.outages if one.fault not in ("attack", "speed"))
+        faulted = {node for one in outages if one.fault != "full_disk" for node in one.nodes}
+        return Evidence(self.log, self.timings, self.history, self.tally, faulted)
 
     def diagnosis(self) -> Diagnosis:
         """Returns what holds the run back."""
@@ -433,13 +500,22 @@ class RunState:
             advice.append(Finding(kind="verdict", what=verdict.title, remedy=remedy))
         return advice
 
-    def is_live(self, now_s: float, *, has_grown: bool = False) -> bool:
-        """Returns whether the log may still grow at the Unix time `now_s`.
+    def settle(self, now_s: float, *, has_grown: bool = False) -> bool:
+        """Judges the nodes whose records break off, and returns whether the log may still grow.
 
-        A log that `has_grown` under our eyes is no old copy, whatever its writer's clock says.
+        `now_s` is the Unix time. A log that `has_grown` under our eyes is no old copy, whatever its
+        writer's clock says.
         """
         recorded_s = self.walls[-1].timestamp() if self.walls and not has_grown else math.inf
-        return is_live(self.log, now_s, recorded_s, self._round_s)
+        running = processes_of(self.log)
+        may_grow = is_live(self.log, now_s, recorded_s, self._round_s)
+        if "" in running and (self.clock.is_virtual or self.clock.is_lockstep):
+            running = {} if running[""] else dict.fromkeys(self.history.ends, False)
+        at_s = self.clock.at_s(now_s) if may_grow else 0.0
+        self.presence.settle(at_s, running, is_live=may_grow, is_over=False)
+        if self.history.standing(is_live=may_grow) in ("finished", "stopped"):
+            self.presence.settle(at_s, running, is_live=may_grow, is_over=True)
+        return may_grow
 
     def outcome(self) -> RunOutcome | None:
         """Returns how the run has ended; `None` while it runs, or if its log breaks off."""
@@ -450,7 +526,7 @@ class RunState:
         history, tally, result = self.history, self.tally, result_of(self.log)
         first, last = self.walls or (datetime.now(UTC),) * 2
         real_fid = figure_in(result, "real", "fid")
-        verdict = history.verdict(is_live=self.is_live(time.time()), real_fid=real_fid)
+        verdict = history.verdict(is_live=self.settle(time.time()), real_fid=real_fid)
         nodes, edges, loose = self.nodes(), tally.edges(), tally.loose()
         scores = [*map(Score.of, history.counted().values())]
         rounds, iterations = progress_of(nodes)
@@ -462,10 +538,12 @@ class RunState:
         return RunSummary(
             run=self._run,
             settings={key: history.settings[key] for key in SETTINGS if key in history.settings},
+            edition=edition_text(self.log, history.settings),
             nodes=nodes,
             rounds=rounds,
             iterations=iterations,
             wall_s=(last - first).total_seconds(),
+            end_s=self.presence.now_s,
             spent_s=history.spent_s,
             virtual_s=history.virtual_s,
             records=self._records,
@@ -474,6 +552,7 @@ class RunState:
             dropped_reasons=dict((+tally.reasons).most_common()),
             copies=tally.copies,
             payload_bytes=self.payload_bytes,
+            traffic=self.traffic_text(self.payload_bytes),
             unrecorded=self._unrecorded,
             on_way=loose.on_way,
             held=loose.held,
@@ -511,10 +590,23 @@ class RunState:
 
     def nodes(self) -> list[NodeSummary]:
         """Returns each node's progress, scores and traffic."""
-        gone, nodes = self.history.gone, []
-        latest = self.history.latest.without(gone)
-        for row in self.tally.node_traffic():
-            node = NodeSummary(node=row.node, traffic=row, busy_s=self._busy_s[row.node])
+        presence, nodes = self.presence, []
+        latest = self.history.scores()
+        for row in self.tally.node_traffic(presence.accounts.values()):
+            node = NodeSummary(
+                node=row.node,
+                state=presence.state(row.node),
+                traffic=row,
+                busy_s=self._busy_s[row.node],
+            )
+            if account := presence.accounts.get(row.node):
+                node.source, node.rounds, node.iterations = (
+                    "account",
+                    account.round,
+                    account.iterations,
+                )
+            elif row.node not in presence.logged and row.node not in self.tally.writers:
+                node.source = "peers"
             if (finished := self._rounds.get(row.node)) is not None:
                 node.rounds, node.iterations = finished.round, finished.iterations
                 node.loss_d, node.loss_g = finished.loss_d, finished.loss_g
@@ -524,7 +616,7 @@ class RunState:
                     stop.rounds,
                     stop.iterations,
                 )
-            if row.node in gone:
+            if node.state == "dead":
                 node.stopped = "crash"
             if (scores := latest.get(row.node)) is not None:
                 node.is_scored, node.fid, node.ms = True, scores.fid, scores.ms
@@ -555,15 +647,15 @@ class RunState:
         yield from self.troubles.warnings()
         if diverged := history.diverged - history.hostile:
             yield warning("diverged", "nodes that diverged (no finite score)", diverged)
-        scored = history.curve.last().keys() - history.gone - history.crashed
+        scored = history.curve.last().keys() - history.gone
         if unscored := scored - history.counted().keys():
             yield warning("unscored", "not scored since a restart, so not in the mean", unscored)
         if self._too_large:
             yield _too_large(self._too_large)
-        if any(node.traffic.sent for node in nodes):
+        if any(node.traffic.sent for node in nodes if node.source == "log"):
             # MD-GAN's coordinator gets feedback, which is no vector; dead nodes get nothing.
             writers = self.tally.writers - {COORDINATOR}
-            living = [n.traffic for n in nodes if n.node in writers and n.stopped != "crash"]
+            living = [n.traffic for n in nodes if n.node in writers - history.gone]
             if deaf := [one.node for one in living if not one.received]:
                 yield warning("deaf", "nodes that received no vectors", deaf)
             if mute := [one.node for one in living if one.received and not one.sent]:

@@ -153,7 +153,7 @@ def test_exchanges_of_some_rounds(run):
 
 def test_the_story_of_a_node(run):
     lines = output("node", run.path, "n1").splitlines()
-    assert lines[0] == "node n1 of run trial: 0 rounds, 0 iterations, no end on record"
+    assert lines[0] == "node n1 of run trial: 0 rounds, 0 iterations, unknown"
     assert lines[2] == "00:00:00.000  1 sent"
     document = json.loads(output("node", run.path, "n2", "--json"))
     assert document["node"]["node"] == "n2"

@@ -222,7 +222,7 @@ def test_a_failed_vote_is_mended_only_by_a_neighbor_and_then_leaves_no_warning(
         schema.PeerLost(peer="1", reason="silent"),
         vote("0"),
     ]
-    stop = schema.NodeStopped(reason="finished", iterations=1, rounds=1)
+    stop = schema.NodeStopped(reason="finished", iterations=plan.config.iterations, rounds=1)
     for bodies in (first, second):
         path, now = directory.node_events("0"), partial(datetime.now, UTC)
         with RecordWriter(path, "run", "0", wall=now, time_s=lambda: 0.0) as writer:

@@ -489,7 +489,7 @@ def test_health_is_published_at_intervals_but_a_divergence_at_once():
 
 
 def test_a_request_for_the_log_goes_to_its_server_and_never_to_the_machine():
-    server = Mock(answers=Mock(side_effect=[[(b"r", "part")], []]))
+    server = Mock(orders=Mock(side_effect=[[do.Reply(route=b"r", message="part")], []]))
     bench = Bench(log_server=server)
     request = ev.Received(route=b"r", message=ReadLog(clock=0, begin=0), caller="reader")
     bench.run([request])

@@ -96,10 +96,27 @@ def test_only_who_is_meant_to_reads(log, readers, caller, may_read):
     lends.ask(b"route", caller, ReadLog(clock=0, begin=0))
     if may_read:
         assert woken.wait(30)
-    ((route, answer),) = lends.answers()
-    assert route == b"route"
-    assert isinstance(answer, LogPart if may_read else Refuse)
+    (reply,) = lends.orders()
+    assert reply.route == b"route"
+    assert isinstance(reply.message, LogPart if may_read else Refuse)
     lends.close()
+
+
+@pytest.mark.parametrize("readers", [("ann",), ("relay",), ("ann", "relay")])
+def test_a_log_passes_through_a_neighbor_only_if_both_may_read_it(log, readers):
+    woken = threading.Event()
+    relay = LogServer(log, "relay", "r", ["ann", "bob"], lambda: None)
+    behind = librarian(log, *readers, woken=woken)
+    for reader in ("bob", "ann"):
+        relay.ask(reader.encode(), reader, ReadLog(clock=0, begin=0, node="a"))
+    for order in [*relay.orders()]:
+        behind.ask(b"relay", "relay", order.message)
+    assert len(readers) == 1 or woken.wait(30)
+    for reply in behind.orders():
+        relay.pass_back("a", reply.message)
+    got = {reply.route: type(reply.message) for reply in relay.orders()}
+    assert got == {b"bob": Refuse, b"ann": LogPart if len(readers) == 2 else Refuse}
+    behind.close()
 
 
 OVERLAY = '{"nodes": [{"id": "a"}, {"id": "b"}], "edges": [{"source": "a", "target": "b"}]}'

@@ -87,9 +87,9 @@ def test_a_users_real_images_pass_no_proxy(ask, monkeypatch, headers, status):
 def test_runs_and_their_state(ask):
     assert ask("/api/runs").json() == [{"name": "demo", "nodes": 2, "is_live": False}]
     state = ask(f"{RUN}/state").json()
-    assert state["nodes"]["status"] == ["up", "waiting"]
+    assert state["nodes"]["status"] == ["unknown", "unknown"]  # the log is old
     assert state["nodes"]["fid"] == [None, None], "a number that is not finite is null"
-    assert ask(f"{RUN}/state?at_s=0.5").json()["nodes"]["status"] == ["waiting", "waiting"]
+    assert ask(f"{RUN}/state?at_s=0.5").json()["nodes"]["status"] == ["unknown", "unknown"]
 
 
 @pytest.mark.sampled

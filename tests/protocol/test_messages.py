@@ -8,7 +8,7 @@ from p2pgan.protocol.messages import Message, RefusalCode
 
 def test_every_message_has_its_own_tag():
     tags = [message.__struct_config__.tag for message in get_args(Message)]
-    assert len(set(tags)) == len(tags) == 43
+    assert len(set(tags)) == len(tags) == 44
 
 
 def test_messages_cannot_be_changed():

@@ -5,7 +5,7 @@ import types
 from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Literal, Union, get_args, get_origin
+from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 import msgspec
 import numpy as np
@@ -57,6 +57,10 @@ def values(kind):
     origin, arguments = get_origin(kind), get_args(kind)
     if kind in PLAIN:
         return PLAIN[kind]
+    if origin is Annotated:
+        return st.integers(arguments[1].ge, 10**9).map(arguments[0])
+    if origin is tuple:
+        return st.tuples(*map(values, arguments))
     if origin is Literal:
         return st.sampled_from(arguments)
     if origin is list:

@@ -164,12 +164,12 @@ def test_who_was_started_again_has_not_stopped(tmp_path, write):
 def test_warnings_are_advice_too_and_name_what_to_look_into(run):
     summary = summarise(run)
     assert warned(summary) == [
-        ("died", ["c"]),
+        ("silent", ["c"]),
         ("refusal", []),
         ("diverged", ["c"]),
         ("deaf", ["a"]),
     ]
-    assert summary.warnings[0] == "died and did not come back: `c`"
+    assert summary.warnings[0] == "out of reach, and without a record since: `c`"
     assert summary.advice[-1].kind == "verdict"
 
 

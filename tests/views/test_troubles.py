@@ -1,7 +1,5 @@
 """Who died, came back, was suspected or refused."""
 
-from datetime import UTC, datetime
-
 import pytest
 
 from p2pgan.record.schema import (
@@ -10,22 +8,17 @@ from p2pgan.record.schema import (
     NodeDegraded,
     NodeStarted,
     NodeStopped,
-    PeerDegraded,
     PeerJoined,
     PeerLost,
     PeerRecovered,
     PeerRefused,
     PeerSuspected,
-    Record,
     RecordsDropped,
     RoundFinished,
     RunStarted,
     SumFailed,
-    Traffic,
-    kind_of,
 )
 from p2pgan.views.summary import RunState
-from p2pgan.views.troubles import Liveness
 
 UP = NodeStarted(pid=1)
 END = NodeStopped(reason="finished", iterations=20, rounds=1)
@@ -52,9 +45,10 @@ def warned(found):
 
 
 def test_who_ends_without_a_word_and_is_missed_is_gone(troubles):
-    """Whose log goes on after that was only out of reach."""
+    """Until the run ends, it may be only out of reach."""
     broken = PeerLost(peer="a", reason="disconnected")
-    assert gone(troubles(("a", UP), ("b", UP), ("b", broken))) == ["a"]
+    assert gone(troubles(("a", UP), ("b", UP), ("b", broken))) == []
+    assert gone(troubles(("a", UP), ("b", UP), ("b", broken), ("b", END))) == ["a"]
     late = ("a", RoundFinished(round=1, iterations=20))
     assert gone(troubles(("a", UP), ("b", UP), ("b", broken), late)) == []
     left = PeerLost(peer="a", reason="left")
@@ -135,68 +129,3 @@ def test_simulated_faults_name_their_nodes_and_times(troubles):
         "node `e` at speed 0.2 from 2.0 s to 4.0 s",
     ]
     assert [one.holds(3) for one in found.outages] == [False, True, True]
-
-
-X_UP = ("x", NodeStarted())
-WRITES = ("x", Traffic(round=1, sent={}, received={}))
-
-
-def say(node, body):
-    when = {"seq": 0, "wall": datetime.fromtimestamp(0, UTC), "time_s": 0.0, "clock": 0}
-    return Record(schema="1.0", kind=kind_of(type(body)), run="r", node=node, body=body, **when)
-
-
-def by(peer, body, **fields):
-    return peer, body(peer="x", **fields)
-
-
-SUSPECTED = by("a", PeerSuspected, by="a")
-GIVEN_UP = by("a", PeerLost, reason="silent")
-
-
-@pytest.mark.parametrize(
-    ("lines", "status"),
-    [
-        ([], "waiting"),
-        ([X_UP], "up"),
-        ([by("a", PeerJoined)], "up"),
-        ([X_UP, ("x", NodeDegraded(is_degraded=True))], "degraded"),
-        ([X_UP, by("a", PeerDegraded, is_degraded=True)], "degraded"),
-        ([X_UP, ("x", NodeStopped(reason="finished", iterations=1, rounds=1))], "stopped"),
-        ([X_UP, by("a", PeerLost, reason="disconnected")], "suspect"),
-        ([X_UP, by("a", PeerLost, reason="disconnected"), by("a", PeerJoined)], "up"),
-        ([X_UP, by("a", PeerLost, reason="detached")], "up"),
-        ([X_UP, SUSPECTED], "suspect"),
-        ([X_UP, SUSPECTED, GIVEN_UP], "dead"),
-        ([X_UP, SUSPECTED, by("a", PeerRecovered, state="suspect")], "up"),
-        # Another still has not heard of it.
-        (
-            [X_UP, SUSPECTED, by("b", PeerSuspected), by("a", PeerRecovered, state="dead")],
-            "suspect",
-        ),
-        # It is cut off from `a`, not gone.
-        ([X_UP, SUSPECTED, WRITES, GIVEN_UP], "suspect"),
-        ([X_UP, SUSPECTED, GIVEN_UP, WRITES], "suspect"),
-        ([X_UP, GIVEN_UP, X_UP], "up"),
-        # Who has ended cannot take back what it said.
-        ([X_UP, GIVEN_UP, ("a", NodeStopped(reason="finished", iterations=1, rounds=1))], "dead"),
-        (
-            [X_UP, GIVEN_UP, ("a", NodeStopped(reason="finished", iterations=1, rounds=1)), WRITES],
-            "up",
-        ),
-        # A log of one node alone: the others' ends are what it hears.
-        ([by("a", PeerJoined), by("a", PeerLost, reason="left")], "stopped"),
-        ([by("a", PeerJoined), by("a", PeerLost, reason="left"), by("a", PeerJoined)], "up"),
-        ([X_UP, ("x", FaultInjected(fault="crash"))], "dead"),
-        ([X_UP, ("x", FaultInjected(fault="crash", detail="ends"))], "up"),
-        ([X_UP, ("x", FaultInjected(fault="freeze", detail="begins"))], "up"),
-    ],
-)
-def test_a_node_stands_as_it_and_its_peers_say(lines, status):
-    standing = Liveness()
-    shown = "waiting"
-    for node, body in lines:
-        for changed in standing.add(say(node, body)):
-            shown = standing.status(changed) if changed == "x" else shown
-    assert standing.status("x") == status
-    assert shown == status, "who may have changed is always named"

@@ -42,7 +42,7 @@ CAUSES = {
     "dead link": "dead_link",
     "link without vectors": "dead_link",
     "one-way link": "one_way_link",
-    "partition": "dead_link",
+    "partition": "healed_cut",
 }
 """The kind of finding that each cause should get."""
 

@@ -120,7 +120,7 @@ def _pairs(keys: Keyring | None, node: str | None) -> Sequence[CurveKeys | None]
     if keys is None:
         return [None]
     known = (keys.key_of(node) for node in ([node] if node else sorted(keys.nodes())))
-    return [CurveKeys(keys.own, key) for key in known if key not in (None, keys.own.public)]
+    return [CurveKeys(keys.own, key) for key in known if key and (node or key != keys.own.public)]
 
 
 def knock(

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from msgspec import UNSET
@@ -47,7 +48,7 @@ from p2pgan.protocol.links.charter import Taker
 from p2pgan.protocol.links.meeting import NO_IMAGES, READING, Meeting, Proposal
 from p2pgan.protocol.messages import MAX_LISTED, MAX_MASK_MARKS, Findings, SiteImages
 from p2pgan.record.parts import is_there
-from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.rundir import RunDirectory, note_waiting
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.notes import Say, reading_progress, unheard
 from p2pgan.text.wording import names_text
@@ -115,7 +116,11 @@ def other_sites(
     transport = partial(
         Transport, address, neighbors, say=say, keys=keys, is_insecure=options.insecure
     )
-    with Attendance(meeting, transport, config.daemon, say) as attendance:
+
+    def note(text: str) -> None:
+        note_waiting(options.out or Path("runs"), text and f"`{node}` is {text}")
+
+    with Attendance(meeting, transport, config.daemon, say, note) as attendance:
         others = Others([], {})
         if compares:
             alone = replace(config, start_from=None)

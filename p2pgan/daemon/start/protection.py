@@ -117,6 +117,8 @@ def _sent(config: RunConfig) -> Iterator[str]:
     if readers := config.daemon.readers:
         yield f"its log, to {'all who may connect' if '*' in readers else names_text(readers)}"
     yield "its name, address, settings and progress"
+    if config.edition:
+        yield "an account of its state, its traffic by link and its absences"
 
 
 def _lowered_limits(config: RunConfig) -> Iterator[str]:

@@ -33,6 +33,7 @@ from p2pgan.plan.placement import spread_lines
 from p2pgan.plan.prepare import prepare, prepare_all
 from p2pgan.plan.start import begin, extend_daemons
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.system.locks import alone_in
 from p2pgan.system.signals import stopped_by_signals
 from p2pgan.views.site_names import site_names
 from p2pgan.views.terminal.live import MergedView
@@ -161,17 +162,20 @@ def up(
     start_s = time.monotonic()
     warm_up()
     on_progress, say = _ignoring_os_errors(on_progress), _ignoring_os_errors(say)
-    with (
-        gathered(config, data_dir, out, options) as family,
-        stopped_by_signals(lambda reason: family.stop(), family.abort),
-    ):
-        for line in spread_lines(family._placements):
-            say(line)
-        free_gpus()
-        family.start()
-        view = MergedView(say, warnings_only=not options.logs)
-        view.names = site_names(family.directory)
-        family.watch(on_progress, view, say)
+    # The views take the run for unfinished while its folder is locked, until it has its summary.
+    with gathered(config, data_dir, out, options) as family:
+        with stopped_by_signals(lambda reason: family.stop(), family.abort):
+            for line in spread_lines(family._placements):
+                say(line)
+            free_gpus()
+            family.start()
+            view = MergedView(say, warnings_only=not options.logs)
+            view.names = site_names(family.directory)
+            family.watch(on_progress, view, say)
+        return _summed_up(family, start_s)
+
+
+def _summed_up(family: NodeProcesses, start_s: float) -> UpOutcome:
     directory = family.directory
     if not directory.event_files():
         raise _nothing_logged(family, directory)
@@ -232,7 +236,8 @@ def gathered(
             policy=options.policy,
             resume=options.resume is not None,
         )
-        with family.whole():
+        refusal = RecordError(message="this run directory is already in use", at=str(directory))
+        with alone_in(directory.path, lambda: refusal), family.whole():
             yield family
     finally:
         for reserved in held:

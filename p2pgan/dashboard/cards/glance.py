@@ -13,14 +13,12 @@ import numpy.typing as npt
 from p2pgan.dashboard.state.timeline import SENT
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.record.history import figure_in
-from p2pgan.record.problems import traffic_text
-from p2pgan.record.schema import RunOutcome
+from p2pgan.record.schema import NodeState, RunOutcome
 from p2pgan.record.verdict import Ranked, RunStatus, Trend, status_and_title
-from p2pgan.text.wording import duration_text, left_text, time_left_s
+from p2pgan.text.wording import duration_text, figure_text, left_text, time_left_s
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import stored_tables
 from p2pgan.views.summary import progress_of, result_of
-from p2pgan.views.troubles import STATUSES, Status
 
 Mask = npt.NDArray[np.bool_]
 
@@ -59,6 +57,8 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     """The mean over the nodes that count."""
     margin: float | None = None
     """That of `fid`."""
+    basis: str = ""
+    """The samples behind `fid`, and any final score on more of them."""
     first_fid: float | None
     lowest_fid: float | None
     real_fid: float | None
@@ -72,9 +72,10 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     nodes: int
     """The node count without the coordinator."""
     troubles: dict[str, list[str]]
-    """Nodes that are `dead`, `stopped` early, `diverged`, `stuck` or `suspect`."""
-    finished: list[str] = []
-    """Nodes that completed their training."""
+    """Nodes that are `dead`, `stopped` early, `diverged`, `stuck`, `suspect`, `paused`, `asleep`
+    or `waiting`."""
+    unlogged: list[str] = []
+    """Nodes of which only their accounts or their peers tell."""
     outages: list[str] = []
     """The simulated faults that hold at this moment."""
     outcome: RunOutcome | None = None
@@ -99,12 +100,13 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         left_s=look.left_s,
         time=time_text,
         time_note=time_note,
-        traffic=traffic_text(look.payload_bytes, int((look.ids != COORDINATOR).sum())),
+        traffic=run.whole.traffic_text(look.payload_bytes),
         trend=verdict.trend,
         verdict="No networks trained" if run.timeline.is_stand_in else verdict.title,
         tone=verdict.tone,
         fid=verdict.fid.mean if verdict.fid and math.isfinite(verdict.fid.mean) else None,
         margin=verdict.margin,
+        basis=look.basis(),
         first_fid=verdict.first_fid,
         lowest_fid=verdict.lowest_fid,
         real_fid=verdict.real_fid,
@@ -114,7 +116,7 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         is_shared=look.is_shared,
         nodes=int((look.ids != COORDINATOR).sum()),
         troubles=look.troubles,
-        finished=look.finished(),
+        unlogged=[node for node in look.ids if node not in run.timeline.state.presence.logged],
         outages=[one.text for one in run.whole.troubles.outages if one.holds(look.at_s)],
     )
 
@@ -127,7 +129,7 @@ class _Look:
         self._timeline = timeline
         self.at_s = timeline.end_s if at_s is None else min(max(at_s, 0), timeline.end_s)
         self._end = end = timeline.number_at(self.at_s)
-        self._is_last = end == timeline.count and run.has_ended
+        self._is_last = run.has_ended and end == timeline.count
         self._silent_s = 0.0
         """Time since the last record of a live run."""
         if at_s is None and end and not self._is_last:
@@ -135,8 +137,7 @@ class _Look:
         count = timeline.known(end)
         self.ids = np.array(timeline.nodes[:count], dtype=object)
         self._rounds = timeline.rounds.latest(end, count)
-        self._statuses = timeline.statuses.latest(end, count)
-        self._stops = timeline.stops.latest(end, count)
+        self._states = np.array(timeline.states(end), dtype=object)
         self._diverged = timeline.divergences.latest(end, count)["diverged"]
         self._costs = timeline.costs.between(0, end)[-1:]
         self.is_shared = timeline.traits.has_coordinator
@@ -144,22 +145,34 @@ class _Look:
         real_fid = figure_in(self.summary, "real", "fid")
         self.verdict = timeline.verdict(end, is_live=run.is_live, real_fid=real_fid)
         self.outcome = run.outcome if self._is_last else None
-        logged = self.verdict.standing if end or not timeline.count else "running"
-        self.standing, self.title = status_and_title(logged, self.outcome)
-        if not timeline.count and run.is_live:
+        has_died = self._are("dead").any()
+        self.standing, self.title = status_and_title(self.verdict, self.outcome, has_died=has_died)
+        if not end and (timeline.count or run.is_live):
             self.standing, self.title = "running", "Starting"
+        elif not self._is_last and self.standing != "running":
+            self.standing, self.title = "running", "Finishing"
 
     @property
     def payload_bytes(self) -> float:
+        if self._end == self._timeline.count:
+            return self._timeline.state.payload_bytes
         vectors = self._timeline.vectors.between(0, self._end)
         sent_bytes = vectors["bytes"][vectors["step"] == SENT].sum()
         return float(sent_bytes + self._costs["other_bytes"].sum())
 
+    def basis(self) -> str:
+        samples = {one.samples for one in self._timeline.history.counted().values()} - {0}
+        notes = [f"on {min(samples):,} samples"] if samples else []
+        final = figure_in(self.summary, "quality", "fid", "mean") * self._is_last
+        if final and (count := figure_in(self.summary, "quality", "samples")):
+            notes.append(f"final score {figure_text(final)} on {count:,} samples")
+        return " · ".join(notes)
+
     def _among(self, nodes: Container[str]) -> Mask:
         return np.array([node in nodes for node in self.ids], dtype=bool)
 
-    def _are(self, *statuses: Status) -> Mask:
-        return np.isin(self._statuses["status"], [STATUSES.index(one) for one in statuses])
+    def _are(self, *states: NodeState) -> Mask:
+        return np.isin(self._states, states)
 
     def _planned(self, key: str = "iterations") -> float:
         """Returns the planned length from `run.toml`, or 0 if that cannot be read."""
@@ -168,63 +181,42 @@ class _Look:
     # -- nodes -------------------------------------------------------------------------------------
 
     @cached_property
-    def _at_work(self) -> Mask:
-        """A boolean mask of the nodes that are running and whose own logs are available."""
-        started = self._among(self._timeline.history.ends)
-        return self._are("up", "degraded", "suspect") & (started | (self._rounds["record"] >= 0))
-
-    @cached_property
-    def _dead(self) -> Mask:
-        """A boolean mask of the dead nodes, including any without a logged stop in an ended run."""
-        return self._are("dead") | (self._at_work & (self.standing in ("finished", "stopped")))
-
-    @cached_property
-    def _left(self) -> Mask:
-        """A boolean mask of the nodes that were stopped, while others went on or finished."""
-        is_logged = self._stops["record"] >= 0  # of other nodes, the reason is unknown
-        stopped = self._are("stopped") & is_logged & ~self._stops["is_finished"]
-        has_others = self._at_work.any() or self._stops["is_finished"].any()
-        left: Mask = stopped & (has_others and not self._duration_s)
-        return left
+    def _pacers(self) -> Mask:
+        """The nodes at work on which the run's end depends: the coordinator, or else all."""
+        pacers = self._are("up", "suspect") & (self._rounds["iterations"] > 0)
+        hub: Mask = pacers & (self.ids == COORDINATOR)
+        return hub if hub.any() else pacers
 
     @cached_property
     def _stuck(self) -> Mask:
-        if self.standing != "running":
-            return self._at_work & (self.standing == "silent")
-        rounds, timeline = self._rounds, self._timeline
-        since_s = np.full(len(rounds), 0.0 if timeline.is_virtual else self._silent_s)
-        if not timeline.is_lockstep:  # in lockstep, no node can fall behind
-            since_s += self.at_s - rounds["at_s"]
-        limit_s = np.maximum(
-            STUCK_ROUNDS * rounds["round_s"], 0 if timeline.is_virtual else STUCK_S
-        )
+        """The nodes that report a hang, or whose round takes very long without a known cause."""
+        rounds, clock = self._rounds, self._timeline.clock
+        if self.standing != "running" or self._are("paused", "asleep").any():
+            return self._are("degraded")
+        since_s = np.full(len(rounds), 0.0 if clock.is_virtual else self._silent_s)
+        if not clock.is_lockstep:  # in lockstep, no node can fall behind
+            changes = map(self._timeline.state.presence.changes, self.ids)
+            turned_s = [max([0, *(s for s, _ in own if s <= self.at_s)]) for own in changes]
+            since_s += self.at_s - np.maximum(rounds["at_s"], turned_s)
+        limit_s = np.maximum(STUCK_ROUNDS * rounds["round_s"], 0 if clock.is_virtual else STUCK_S)
         has_more = (rounds["iterations"] < self.total) | (self._used_s < self._limit_s)
-        is_due = self._pacers & self._at_work & has_more
-        # A node that has just come back has no pace yet.
-        is_due &= rounds["record"] > self._statuses["record"]
-        is_late: Mask = is_due & (since_s > limit_s)
+        is_late: Mask = self._pacers & self._are("up") & has_more & (since_s > limit_s)
         return self._are("degraded") | is_late
 
     @cached_property
     def troubles(self) -> dict[str, list[str]]:
+        # A stop is a trouble only if other nodes go on or have finished.
+        has_others = self._are("up", "finished").any() and not self._duration_s
         masks = {
-            "dead": self._dead,
-            "stopped": self._left,
+            "dead": self._are("dead"),
+            "stopped": self._are("stopped") & self._among(self._timeline.history.ends) & has_others,
             "diverged": self._diverged & ~self._among(self._timeline.history.hostile),
             "stuck": self._stuck,
-            "suspect": self._are("suspect") & ~self._stuck & ~self._dead,
+            **{state: self._are(state) for state in ("suspect", "asleep", "paused", "waiting")},
         }
         return {name: self.ids[mask].tolist() for name, mask in masks.items() if mask.any()}
 
-    def finished(self) -> list[str]:
-        is_whole = self._stops["is_finished"] | (self.standing == "finished")
-        return list(self.ids[self._are("stopped") & is_whole & ~self._left])
-
     # -- progress ----------------------------------------------------------------------------------
-
-    @cached_property
-    def _pacers(self) -> Mask:
-        return self._timeline.pacers(self._rounds["iterations"], self._dead | self._left)
 
     @cached_property
     def iterations(self) -> int:
@@ -254,7 +246,7 @@ class _Look:
         timeline = self._timeline
         return (
             figure_in(timeline.history.settings, "virtual", "duration_s")
-            if timeline.is_virtual
+            if timeline.clock.is_virtual
             else 0
         )
 
@@ -285,7 +277,7 @@ class _Look:
         if not len(self._costs):
             return 0.0
         record, spent_s, _ = self._costs[0].item()
-        if self._is_last or self._timeline.is_virtual:
+        if self._is_last or self._timeline.clock.is_virtual:
             return float(spent_s)
         silent_s = self._silent_s if self.standing == "running" else 0
         return float(spent_s + self.at_s - self._timeline.at_s(record) + silent_s)
@@ -299,11 +291,11 @@ class _Look:
         """
         if self.standing != "running" or not (self.total or self._limit_s):
             return None
-        if self._timeline.is_virtual:
+        if self._timeline.clock.is_virtual:
             return time_left_s(self.share, 1, self.spent_s)
         if self._limit_s:
             return max(0.0, self._limit_s - self._used_s)
-        rounds = self._rounds[self._pacers & self._at_work & ~self._stuck]
+        rounds = self._rounds[self._pacers & ~self._stuck]
         each_s = [
             time_left_s(done - first, self.total - first, spent_s)
             for done, first, spent_s in rounds[["iterations", "first", "spent_s"]].tolist()
@@ -314,7 +306,7 @@ class _Look:
         """Returns the status bar's two time labels, like "About 5 min left" and "2 min so
         far"."""
         spent = duration_text(self.spent_s)
-        notes = [f"{duration_text(self.at_s)} virtual"] if self._timeline.is_virtual else []
+        notes = [f"{duration_text(self.at_s)} virtual"] if self._timeline.clock.is_virtual else []
         if self.standing != "running":
             return f"{'Took' if self.standing == 'finished' else 'Ran'} {spent}", "".join(notes)
         left = (

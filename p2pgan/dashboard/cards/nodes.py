@@ -107,6 +107,12 @@ def link_of(run: WatchedRun, one: str, other: str, at_s: float | None) -> list[s
             count = count_text(int(batches["count"].sum()), "message")
             size = bytes_text(batches["bytes"].sum())
             parts.append(f"{count} of images, feedback or keys ({size})")
+        if not timeline.state.presence.logged.intersection(way):
+            told = (link for link in timeline.state.links() if (link.sender, link.receiver) == way)
+            parts = [
+                f"{count_text(link.sent, 'vector')} ({bytes_text(link.bytes_sent)}) in all"
+                for link in told
+            ] or ["unknown"]
         names = " → ".join(run.sites.get(node, node) for node in way)
         lines.append(f"{names}: {', '.join(parts) or 'nothing'}")
     return lines
@@ -117,11 +123,11 @@ def matrix_of(timeline: Timeline, what: What) -> dict[str, Any]:
 
     `what` selects the statistic, such as the number of transfers or their bytes.
     """
-    ids = [*dict.fromkeys([*timeline.nodes, *timeline.state.tally.nodes()])]
+    ids = [*dict.fromkeys([*timeline.nodes, *(one.node for one in timeline.state.nodes())])]
     if len(ids) > DENSE_NODES_MAX:
         note = f"The matrix is shown for up to {DENSE_NODES_MAX:,} nodes."
         return {"what": what, "ids": [], "values": [], "note": note}
-    values_NN = exchanges.matrix_of(timeline.state.tally, what, ids)
+    values_NN = exchanges.matrix_of(timeline.state.links(), what, ids)
     if what in ("count", "sent", "bytes"):
         rows, senders, receivers = spokes(timeline, 0, timeline.count)
         np.add.at(values_NN, (senders, receivers), rows["bytes" if what == "bytes" else "count"])

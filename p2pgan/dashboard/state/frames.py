@@ -21,9 +21,9 @@ from p2pgan.dashboard.state.timeline import (
     Timeline,
     thinned,
 )
+from p2pgan.record.presence import STATES
 from p2pgan.record.traffic import COUNTED
 from p2pgan.types import COORDINATOR
-from p2pgan.views.troubles import STATUSES
 
 FIGURES: Final[Mapping[str, Any]] = {
     "status": 0,
@@ -97,12 +97,12 @@ class Frame:
             (run.divergences, ("diverged",)),
             (run.pictures, ("pictured", "sampled")),
             (run.distances, ("distance",)),
-            (run.statuses, ("status",)),
         ):
             rows = table.between(first, end)
             for name in names:
                 # If a node has several rows, its last value wins.
                 self.figures[name][rows["node"]] = rows[name]
+        self.figures["status"] = np.array([*map(STATES.index, run.states(end))], dtype=int)
         vectors = run.vectors.between(first, end)
         for name, step in TOTALS.items():
             counts = counted(vectors["step"], step, vectors["receiver"], count)
@@ -147,10 +147,8 @@ class Frame:
 
     @property
     def iterations(self) -> float:
-        """The run's progress in iterations, averaged over the nodes that set the pace."""
-        made_N = self.figures["iterations"]
-        pacers_N = self._timeline.pacers(made_N, self.figures["status"] == STATUSES.index("dead"))
-        return float(made_N[pacers_N].mean()) if pacers_N.any() else 0.0
+        """The run's progress."""
+        return self._timeline.state.course.iterations_at(self.at_s)
 
     def point(self, name: str) -> list[float]:
         """Returns the mean, minimum and maximum of the metric `name` over the living nodes.
@@ -158,7 +156,7 @@ class Frame:
         For scores, simulated attackers are left out too.
         """
         values, run = self.figures[name], self._timeline
-        counts_N = ~np.isnan(values) & (self.figures["status"] != STATUSES.index("dead"))
+        counts_N = ~np.isnan(values) & (self.figures["status"] != STATES.index("dead"))
         if run.history.hostile and name in SPREAD:
             counts_N &= ~np.isin(run.nodes[: self.known], [*run.history.hostile])
         values = values[counts_N]
@@ -186,7 +184,7 @@ def counted(
 
 def plain(name: str, value: Any) -> Any:
     """Converts a node's value for JSON: a `status` code becomes its name; others are unchanged."""
-    return STATUSES[value] if name == "status" else value
+    return STATES[value] if name == "status" else value
 
 
 def points(timeline: Timeline, moment: Frame, first: int) -> dict[str, list[float]]:
@@ -202,8 +200,7 @@ def points(timeline: Timeline, moment: Frame, first: int) -> dict[str, list[floa
         for name in SPREAD:
             of = getattr(verdict, name) if name in metrics_of(timeline.scorer) else None
             added[name] = [at_s, *((of.mean, of.min, of.max) if of else [np.nan] * 3)]
-        mean, _, latest = moment.point("scored")
-        added["scored"] = [at_s, latest if timeline.is_lockstep else mean]
+        added["scored"] = [at_s, moment.point("scored")[2]]
     rounds = timeline.rounds.between(first, moment.record)
     if len(rounds):
         at_s = timeline.at_s(int(rounds["record"][-1]))

@@ -72,6 +72,10 @@ class Chronicle:
             if news.about not in ("", record.node):
                 self.stories.setdefault(news.about, []).append(news)
 
+    def misses(self, node: str) -> bool:
+        """Returns whether any record of a node is news, since its peers cannot reach it."""
+        return self._narrator.is_doubted(node)
+
     def tell_divergence(self, node: str, number: int, at_s: float) -> None:
         """Adds an event saying that `node` diverged, as of log record number `number`."""
         name = printable(self.names.get(node, node))

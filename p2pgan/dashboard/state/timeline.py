@@ -7,7 +7,6 @@ import math
 from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime
 from operator import itemgetter
 from typing import Any, Final
 
@@ -19,16 +18,14 @@ from p2pgan.config.scorers import metrics_of, networks_of, scorer_of
 from p2pgan.dashboard.state.news import UNTOLD, Chronicle
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record import schema
-from p2pgan.record.history import figure_in
 from p2pgan.record.rundir import Log
-from p2pgan.record.schema import VECTORS, Record
+from p2pgan.record.schema import VECTORS, NodeState, Record
 from p2pgan.record.scores import KINDS as OF_SCORES
 from p2pgan.record.traffic import COUNTED, counted_in
 from p2pgan.record.verdict import VERDICTS, RunVerdict
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import LogTraits, has_partial_views, traits_of
 from p2pgan.views.summary import RunState
-from p2pgan.views.troubles import STATUSES, Liveness, Status
 from p2pgan.views.vectors.accounts import Drop
 
 # --------------------------------------------------------------------------------------------------
@@ -157,14 +154,13 @@ class Timeline:
 
     def __init__(self, log: Log, overlay: Overlay | None = None) -> None:
         self.state = RunState(log)
-        self.history = self.state.history
+        self.history, self.clock = self.state.history, self.state.clock
         self.count = BEFORE
         """Records so far."""
         self.end_s = 0.0
         self.traits, self.scorer = LogTraits(), ""
         self.starts: list[tuple[int, schema.RunStarted]] = []
         """The first records of the logs, with their numbers."""
-        self.is_virtual = self.is_lockstep = False
         self.births = Rows()
         """A row for each node: the record that named it first."""
         self.vectors = Rows(sender="i4", receiver="i4", step="i1", nets="i1", bytes="i8")
@@ -182,13 +178,11 @@ class Timeline:
         self.divergences = Rows(node="i4", diverged="?")
         self.costs = Rows(spent_s="f8", other_bytes="f8")
         """The time and the counted payload so far, after each record but those of vectors."""
-        self.stops = Rows(node="i4", is_finished="?")
         self.pictures = Rows(node="i4", pictured="i8", iterations="i4", sampled="?")
         """A row whenever a node saves samples (`sampled`), or networks that can generate them.
         `pictured` is the record count at that moment."""
         self.consensus = Rows(g="f8", d="f8", iterations="i4")
         self.distances = Rows(node="i4", distance="f8")
-        self.statuses = Rows(node="i4", status="i1")
         self.links = Rows(one="i4", other="i4")
         """The overlay's edges, dated before the first record, and the pairs that met later."""
         self.unlinks = Rows(link="i4")
@@ -198,16 +192,13 @@ class Timeline:
         """Saved samples by node and iterations."""
         self._tables = [table for table in vars(self).values() if isinstance(table, Rows)]
         self._times = array("d")
-        self._clock = _Clock()
         self._index = _Index(self._is_born)
         self._linked: dict[tuple[int, int], int] = {}
         """The row in `links` of each link that is still active."""
         self._links_made = 0
-        self._standing = Liveness()
-        self._shown: dict[str, str] = {}
         self._scores: dict[str, schema.Scores | None] = {}
         self._verdicts: list[tuple[int, RunVerdict]] = [
-            (0, RunVerdict(title=VERDICTS["unknown"][0]))
+            (0, RunVerdict(standing="running", title=VERDICTS["unknown"][0]))
         ]
         """Past verdicts of the live run, each with the record count from which it holds."""
         self._unjudged = self._judged_in_all = 0
@@ -235,7 +226,7 @@ class Timeline:
     @property
     def is_stand_in(self) -> bool:
         """Whether the run only tests the protocol, without training networks."""
-        virtual = self.history.settings.get("virtual") if self.is_virtual else None
+        virtual = self.history.settings.get("virtual") if self.clock.is_virtual else None
         return isinstance(virtual, dict) and virtual.get("train", "networks") != "networks"
 
     def index(self, node: str) -> int | None:
@@ -270,21 +261,10 @@ class Timeline:
         saved = (one for one in self.samples.get(node, {}).values() if one.record < end)
         return sorted(saved, key=lambda one: one.record)
 
-    def pacers(self, iterations_N: npt.NDArray[Any], dead_N: npt.NDArray[Any]) -> npt.NDArray[Any]:
-        """Returns a boolean mask of the nodes whose iteration counts define the run's progress.
-
-        That is the coordinator if it has logged any iterations. Otherwise it is the most advanced
-        nodes in a synchronous simulation, and all living nodes that have trained in other runs. The
-        arguments give each node's iteration count and whether it is dead.
-        """
-        hub, begun_N = self.index(COORDINATOR), iterations_N > 0
-        if hub is not None and hub < len(begun_N) and begun_N[hub]:
-            begun_N &= np.arange(len(begun_N)) == hub
-        elif self.is_lockstep:
-            begun_N &= iterations_N == iterations_N.max(initial=0)
-        elif (begun_N & ~dead_N).any():
-            begun_N &= ~dead_N
-        return begun_N
+    def states(self, end: int) -> list[NodeState]:
+        """Returns each node's state after the first `end` records, by all that is known now."""
+        at_s = math.inf if end >= self.count else self.at_s(end - 1) if end else -math.inf
+        return [self.state.presence.state(node, at_s) for node in self.nodes[: self.known(end)]]
 
     # -- records -----------------------------------------------------------------------------------
 
@@ -295,7 +275,8 @@ class Timeline:
             self._add(record, drops.get(place))
 
     def _add(self, record: Record, drop: Drop | None) -> None:
-        at_s = self._clock.at_s(record)
+        self.clock.see(record)
+        at_s = self.clock.since_s(record)
         if at_s <= self.end_s or record.kind == "run_outcome":  # the history does not time it
             # Keep times strictly increasing, so that a moment identifies its records exactly.
             at_s = self.end_s + max(math.ulp(self.end_s), TICK_S)
@@ -318,8 +299,9 @@ class Timeline:
         if (node in history.diverged) != (node in self._diverged):
             self._diverge(node)
         self._unjudged += kind in OF_SCORES or kind == "peer_lost"
-        if kind not in UNTOLD or record.node in self._standing.doubts:
-            self._update_status(record)
+        if node and node not in self._index and kind != "run_started":
+            self._index.__missing__(node)
+        if kind not in UNTOLD or self.chronicle.misses(node):
             self.chronicle.tell(record, self.count, self.end_s)
         self.count += 1
         if self.count % SETTLED_EVERY == 0:
@@ -336,7 +318,7 @@ class Timeline:
             "peer_lost": self._peer_lost,
             "run_started": self._run_started,
             "node_started": lambda node, _: self._first_rounds.pop(node, None),
-            "node_stopped": self._node_stopped,
+            "account": self._account,
             "checkpoint_saved": self._networks_saved,
             "scores": self._networks_saved,
             "evaluated": self._networks_saved,
@@ -352,25 +334,6 @@ class Timeline:
             self._linked[pair] = self._links_made
             self._links_made += 1
             self.links.add((self.count, *pair))
-
-    def _update_status(self, record: Record) -> None:
-        """Adds a `statuses` row for each node whose status changes, or that restarts."""
-        for node in self._standing.add(record):
-            status = self._standing.status(node)
-            if self._shown.get(node, "waiting") != status or record.kind == "node_started":
-                self._shown[node] = status
-                self.statuses.add((self.count, self._index[node], STATUSES.index(status)))
-                if self.is_lockstep and status != "dead":
-                    self._update_coordinator(status)
-
-    def _update_coordinator(self, status: Status) -> None:
-        """Gives the coordinator a worker's new `status`, if it writes no records itself.
-
-        This is the case when federated averaging is simulated synchronously.
-        """
-        hub = self.index(COORDINATOR)
-        if hub is not None and COORDINATOR not in self.history.ends:
-            self.statuses.add((self.count, hub, STATUSES.index(status)))
 
     # -- vectors -----------------------------------------------------------------------------------
 
@@ -393,18 +356,19 @@ class Timeline:
 
     def _round_finished(self, node: str, body: schema.RoundFinished) -> None:
         losses = _number(body.loss_d), _number(body.loss_g)
-        round_, done, at_s = _whole(body.round), _whole(body.iterations), self.end_s
-        if self.is_lockstep and self.traits.is_federated:
-            # A worker counts only the rounds for which it was selected.
-            config = self.starts[-1][1].config
-            of_run = min(
-                round_ * figure_in(config, "exchange_every"), figure_in(config, "iterations")
-            )
-            done = max(done, _whole(int(of_run)))
+        done = body.iterations
+        if self.clock.is_lockstep:  # its coordinator may log no rounds
+            done = self.state.course.iterations_of(body)
+        round_, done, at_s = _whole(body.round), _whole(done), self.end_s
         first_round, first, first_s = self._first_rounds.setdefault(node, (round_, done, at_s))
         round_s = (at_s - first_s) / (round_ - first_round) if round_ > first_round else _NAN
         figures = *losses, at_s, at_s - first_s, round_s, _number(body.used_s)
         self.rounds.add((self.count, self._index[node], round_, done, first, *figures))
+
+    def _account(self, _: str, body: schema.Account) -> None:
+        if body.site in self.state.presence.accounts:
+            progress = _whole(body.round), _whole(body.iterations), 0
+            self.rounds.add((self.count, self._index[body.site], *progress, *[_NAN] * 6))
 
     def _diverge(self, node: str) -> None:
         """Notes that a node has diverged, or has recovered."""
@@ -413,10 +377,6 @@ class Timeline:
         self.divergences.add((self.count, self._index[node], node in self._diverged))
         if node in self._diverged and node not in self.history.hostile:
             self.chronicle.tell_divergence(node, self.count, self.end_s)
-
-    def _node_stopped(self, node: str, body: schema.NodeStopped) -> None:
-        if body.reason != "crash":
-            self.stops.add((self.count, self._index[node], body.reason == "finished"))
 
     def _networks_saved(self, node: str, body: schema.CheckpointSaved | schema.Scores) -> None:
         """Notes that sample images can now be generated from a checkpoint of this node's generator.
@@ -464,7 +424,9 @@ class Timeline:
             columns=body.columns,
         )
         is_matrix = (
-            self.is_lockstep and COORDINATOR in self._index and COORDINATOR not in self.history.ends
+            self.clock.is_lockstep
+            and COORDINATOR in self._index
+            and COORDINATOR not in self.history.ends
         )
         if is_matrix and COORDINATOR != node == next(iter(self.samples)):
             self._samples_saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
@@ -484,10 +446,8 @@ class Timeline:
             if link is not None:
                 self.unlinks.add((self.count, link))
 
-    def _run_started(self, node: str, body: schema.RunStarted) -> None:
+    def _run_started(self, _: str, body: schema.RunStarted) -> None:
         self.starts.append((self.count, body))
-        self.is_virtual = self.history.is_virtual
-        self.is_lockstep = not (node or self.is_virtual)
         self.traits = traits_of(self.history.settings.get("algorithm"))
         self.scorer = scorer_of(self.history.settings)
 
@@ -506,30 +466,6 @@ class _Index(dict[str, int]):
         self._is_born()
         index = self[node] = len(self)
         return index
-
-
-class _Clock:
-    """Converts the timestamps of log records to seconds since the first record.
-
-    Logs of separate node processes use wall-clock time, since each process's own clock starts at a
-    different moment. Simulator logs use the run's clock, which is continued across resumes.
-    """
-
-    def __init__(self) -> None:
-        self._first: datetime | None = None
-        self._is_wall = False
-        self._first_s = self._last_s = 0.0
-
-    def at_s(self, record: Record) -> float:
-        if self._first is None:
-            self._first, self._first_s = record.wall, record.time_s
-            self._is_wall = record.node != ""
-        if self._is_wall:
-            return (record.wall - self._first).total_seconds()
-        if record.kind == "run_started":
-            self._first_s = record.time_s - self._last_s
-        self._last_s = record.time_s - self._first_s
-        return self._last_s
 
 
 def _whole(value: int) -> int:

@@ -29,11 +29,11 @@ from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
 from p2pgan.record.problems import with_names
-from p2pgan.record.rundir import GrowingLog, Log, RunDirectory, retold
+from p2pgan.record.rundir import GrowingLog, Log, RunDirectory, processes_of, retold
 from p2pgan.record.schema import Record, RunOutcome
 from p2pgan.stored.settings import current
 from p2pgan.types import COORDINATOR
-from p2pgan.views.algorithms import as_used, in_words, setup_of, stored_tables
+from p2pgan.views.algorithms import as_used, edition_text, in_words, setup_of, stored_tables
 from p2pgan.views.diagnosis.findings import Finding
 from p2pgan.views.pictures import file_inside
 from p2pgan.views.site_names import named, shared_settings, site_names
@@ -159,14 +159,15 @@ class WatchedRun:
         self._failure: RecordError | None = None
         self._made = 0, curves(self.timeline, 0)
         """The number of records that the cached curves cover, and those curves."""
-        self._outcome: tuple[int, RunOutcome | None] = -1, None
-        """The number of records at the latest assessment, and its result."""
+        self._outcome: tuple[object, RunOutcome | None] = None, None
+        """The records and the summary that the latest assessment has seen, and its result."""
 
     @property
     def outcome(self) -> RunOutcome | None:
         """How the run has ended, if it has. Ask only once it `has_ended`."""
-        if self._outcome[0] != self.timeline.count:
-            self._outcome = self.timeline.count, outcome_of(self.log, self.timeline.history)
+        summary = stamp_of(self.log.summary) if isinstance(self.log, RunDirectory) else ()
+        if self._outcome[0] != (seen := (self.timeline.count, summary)):
+            self._outcome = seen, outcome_of(self.log, self.timeline.history)
         return self._outcome[1]
 
     def advice(self) -> list[Finding]:
@@ -177,15 +178,20 @@ class WatchedRun:
 
     @property
     def is_live(self) -> bool:
-        """Whether the log may still grow."""
+        """Whether the log may still grow. The nodes' states are brought up to date too."""
         has_grown = self._first_count is not None and self.timeline.count > self._first_count
-        return self.timeline.state.is_live(self._clock(), has_grown=has_grown)
+        if self.sites:
+            self.whole.settle(self._clock(), has_grown=has_grown)
+        return self.timeline.state.settle(self._clock(), has_grown=has_grown)
 
     @property
     def has_ended(self) -> bool:
         """Whether its log has stopped growing, or says that every node has stopped or died."""
+        if not self.is_live:
+            return True
+        is_summing_up = processes_of(self.log).get("")  # which may find further problems
         standing = self.timeline.history.standing(is_live=True)
-        return standing in ("finished", "stopped") or not self.is_live
+        return standing in ("finished", "stopped") and not is_summing_up
 
     def look(self) -> Iterator[None]:
         """Reads the log's new records, pausing after every `AT_ONCE` to let other requests run.
@@ -217,7 +223,7 @@ class WatchedRun:
 
         With `at_s=None`, it returns the data for the latest moment.
         """
-        run = self.timeline
+        run, is_live = self.timeline, self.is_live
         record = run.count if at_s is None else run.number_at(at_s)
         moment = Frame(run, record)
         if (hub := run.index(COORDINATOR)) is not None:
@@ -230,7 +236,7 @@ class WatchedRun:
         return {
             "run": self.name,
             "settings": self._shown_settings(),
-            "is_live": self.is_live,
+            "is_live": is_live,
             "end_s": run.end_s,
             "at_s": run.end_s if at_s is None else min(at_s, run.end_s),
             "nodes": {
@@ -260,8 +266,8 @@ class WatchedRun:
         shown = shared_settings({key: settings[key] for key in SETTINGS if key in settings})
         if run.scorer:
             shown["scorer"] = run.scorer
-        if len(run.history.ends) == 1 and not (run.is_virtual or run.is_lockstep or self.is_live):
-            (shown["site"],) = run.history.ends
+        if edition := edition_text(self.log, settings):
+            shown["edition"] = edition
         if metrics := run.history.task_metrics():
             shown["metric"] = shown_metrics(run.scorer, metrics)["fid"].title
         return in_words(shown) | ({"sites": self.sites} if self.sites else {})
@@ -402,7 +408,7 @@ class Playback:
     def frame(self, now_s: float) -> dict[str, Any] | None:
         """Returns the next update for the browser, given the current monotonic time `now_s`.
 
-        Returns `None` only if playback has caught up with the log and there are no new records.
+        Returns `None` only if playback has caught up with the log and nothing has changed.
         """
         timeline = self._run.timeline
         end, at_s = timeline.count, timeline.end_s
@@ -410,10 +416,12 @@ class Playback:
             at_s = min(at_s, self._from_s + (now_s - self._begun_s) * self._speed)
             end = max(self.record, timeline.number_at(at_s))
             self._is_past = end < timeline.count
-        elif end == self.record:
+        elif not self._run.is_live and end == self.record:
             return None
         before, self._moment = self._moment, self._moment.copy()
         self._moment.advance(end)
+        if not (self._is_past or end > before.record or self._moment.changes(before)):
+            return None
         return {"at_s": at_s, **self._run.frame(before, self._moment)}
 
 

@@ -39,7 +39,7 @@ export class Diagnosis {
     renew(sites.querySelector("tbody"), ...rows.map(row));
     const faults = byId("faults");
     faults.hidden = !outages.length;
-    renew(faults.querySelector("ul"), ...outages.map(({ text }) => element("li", {}, ...sentence(text))));
+    renew(faults.querySelector("ul"), ...outages.map(fault));
     faults.querySelector("ul").saved = () => (
       { kind: "table", head: ["Fault", "Nodes", "From, s", "To, s"], rows: outages.map((one) => [one.fault, one.nodes.join(" "), one.from_s, one.to_s]) }
     );
@@ -48,6 +48,11 @@ export class Diagnosis {
     this.page.legend.show(this.run);
   }
 }
+
+const fault = ({ text, nodes }) => {
+  const all = element("details", {}, element("summary", {}, `All ${nodes.length}`), nodes.join(", "));
+  return element("li", {}, ...sentence(text), nodes.length > 4 ? all : "");
+};
 
 const row = ([site, ...cells]) => element("tr", {}, th(site), ...cells.map((cell) => td(cell)));
 

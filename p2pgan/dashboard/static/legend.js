@@ -21,8 +21,8 @@ export class Legend {
 
   /** Show the settings of a newly opened run. */
   open({ settings: { sites, ...settings } }) {
-    const { algorithm, dataset, overlay, clock } = settings;
-    byId("facts").textContent = [algorithm, dataset, overlay, clock].filter(Boolean).join(" · ");
+    const { algorithm, dataset, overlay, clock, edition } = settings;
+    byId("facts").textContent = [algorithm, dataset, overlay, clock, edition && `edition ${edition}`].filter(Boolean).join(" · ");
     const pairs = Object.entries(settings).map(([name, value]) => {
       const text = typeof value === "string" ? value : JSON.stringify(value);
       return element("div", {}, element("dt", {}, name), element("dd", {}, text));
@@ -39,7 +39,7 @@ export class Legend {
     const kinds = [...Object.keys(run.messages ?? {}), ...(CARRIED[run.settings.algorithm] ?? ["G", "D", "GD"]), "lost"];
     this.range.replaceChildren(...scale(span));
     const marks = [...new Set(this.map.troubled?.map(([, , look]) => MARKS[look]))];
-    const shown = JSON.stringify([[...states], run.finished?.size, this.map.by, kinds, marks]);
+    const shown = JSON.stringify([[...states], this.map.by, kinds, marks]);
     if (shown === this.shown) return;
     this.shown = shown;
     const nets = kinds.map((kind) => NETS[kind]).map((net) => entry(net.shape, color(net.color), net.name));
@@ -56,9 +56,7 @@ export class Legend {
       .filter(([status]) => states.has(status))
       .map(([status, { shape, name, color: own }]) => {
         const number = element("b", {}, count(states.get(status)));
-        const finished = status === "stopped" && this.run.finished?.size;
-        const said = !finished ? name : finished < states.get(status) ? "finished or stopped" : "finished";
-        return entry(shape, color(isState ? own : "--text"), number, ` ${said}`);
+        return entry(shape, color(isState ? own : "--text"), number, ` ${name}`);
       });
     return isState ? entries : [...entries, this.range];
   }

@@ -22,7 +22,7 @@ const RIM_RADIUS = 4; // smaller nodes have no rim, which costs more than they d
 const FOUR_RADIUS = 21; // smaller nodes show one sample, not four
 const POINTED_MAX = 2000; // more edges lie too close to point at one
 const SCORES = { fid: "FID", ms: "MS", distance: "distance" };
-const UNTROUBLED = ["up", "stopped", "waiting"];
+const UNTROUBLED = ["up", "stopped", "finished", "waiting", "unknown"];
 
 export class OverlayMap {
   /** `choose(index)` is called for a node that is clicked, with -1 for the ground. */
@@ -36,7 +36,11 @@ export class OverlayMap {
     this.font = getComputedStyle(document.body).fontFamily;
     this.view = new Viewport(host, {
       move: () => this.paint({ edges: true }),
-      tap: (point) => choose(this.nearest(point)),
+      tap: (point) => {
+        const index = this.nearest(point);
+        this._pointAtLink(index < 0 ? point : null);
+        choose(index);
+      },
       hover: (point) => {
         this.hover(this.nearest(point));
         this._pointAtLink(this.hovered < 0 ? point : null);
@@ -51,12 +55,15 @@ export class OverlayMap {
     this.faces = new Faces(() => this.paint());
     this.canvases = { edges, nodes };
     this.flights = new Flights(flights, this);
-    host.addEventListener("pointerleave", () => {
+    host.addEventListener("pointerleave", ({ pointerType }) => {
       this.hover(-1);
-      this._pointAtLink(null);
+      if (pointerType !== "touch") this._pointAtLink(null); // a finger leaves with each tap
     });
     new ResizeObserver(() => this.resize()).observe(host);
-    const [often, seldom] = [1, 5].map((times) => calm(() => this.paint(), times * NODES_MS));
+    const [often, seldom] = [1, 5].map((times) => calm(() => {
+      this.paint();
+      this.tellLink(this.run, this.pointed);
+    }, times * NODES_MS));
     this.refresh = () => (this.run.count > CROWD ? seldom() : often());
     onTheme(() => this.paint({ edges: true }));
     isStill.addEventListener("change", () => this.flights.clear());
@@ -64,8 +71,12 @@ export class OverlayMap {
 
   /** Show another state. */
   show(run) {
-    if (run.run !== this.run?.run) this.faces.clear();
+    if (run.run !== this.run?.run) {
+      this.faces.clear();
+      this.pointed = null;
+    }
     this.run = run;
+    this.tellLink(run, this.pointed);
     this.flights.clear();
     this.place();
   }
@@ -260,7 +271,8 @@ export class OverlayMap {
       const distance = Math.min(...curves.map((curve) => distanceTo(this.zoomed(curve), point)));
       if (distance < least) [found, least] = [this.run.edges[edge], distance];
     });
-    this.tellLink(this.run, found?.map((index) => this.run.nodes.ids[index]));
+    this.pointed = found?.map((index) => this.run.nodes.ids[index]);
+    this.tellLink(this.run, this.pointed);
   }
 
   _drawEdges() {

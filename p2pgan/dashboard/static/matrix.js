@@ -21,13 +21,17 @@ export class Matrix {
     this.host.after(link);
     const tell = linkTeller(link);
     this.tell = (...ends) => tell(this.run, ends.map((index) => this.ids[index]), this.run.end_s);
+    this.hush = () => tell(null);
     onTheme(() => this.show());
     this.refresh = whenSeen(this.host.parentElement, () => this.read()); // it may be large
   }
 
   /** Mark the matrix as stale: the run has advanced or changed. */
   age(run) {
-    if (run.run !== this.name) this.host.replaceChildren();
+    if (run.run !== this.name) {
+      this.host.replaceChildren();
+      this.hush();
+    }
     [this.run, this.name] = [run, run.run];
     this.refresh();
   }

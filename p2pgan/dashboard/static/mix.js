@@ -12,7 +12,7 @@ const HEIGHT = 160;
 /** Return a function `(run)` that passes the class mix to `take`, again when nodes join. */
 export function followMix(take) {
   const ask = asking(take);
-  return (run) => ask([run.run, "mix"], {}, run.is_live && run.count - (run.states().get("waiting") ?? 0));
+  return (run) => ask([run.run, "mix"], {}, run.is_live && run.count - (run.states().get("unknown") ?? 0));
 }
 
 export class Mix {

@@ -67,10 +67,10 @@ export class Run extends EventTarget {
   }
 
   /** Store the facts that only the status strip fetches, and fire `noted` if they changed. */
-  note({ troubles: { stuck = [], dead = [], stopped = [] }, finished = [], real_fid, unranked }) {
-    const key = JSON.stringify([stuck, dead, stopped, finished, real_fid, unranked]);
+  note({ troubles: { stuck = [], stopped = [] }, unlogged = [], real_fid, unranked }) {
+    const key = JSON.stringify([stuck, stopped, unlogged, real_fid, unranked]);
     if (key === this.noted) return;
-    Object.assign(this, { noted: key, stuck: new Set(stuck), dead: new Set(dead), left: new Set(stopped), finished: new Set(finished), real_fid, unranked });
+    Object.assign(this, { noted: key, stuck: new Set(stuck), left: new Set(stopped), unlogged: new Set(unlogged), real_fid, unranked });
     this.dispatchEvent(new Event("noted"));
   }
 
@@ -86,22 +86,20 @@ export class Run extends EventTarget {
   /** A node's state in the words of the strip. */
   condition(index) {
     const { ids, status, diverged } = this.nodes;
-    if (status[index] === "dead" || this.dead?.has(ids[index])) return "dead";
+    if (status[index] === "dead") return "dead";
     if (diverged?.[index]) return "diverged";
     return this.stuck?.has(ids[index]) ? "stuck" : this.stateName(index);
   }
 
-  /** A node's figure. One site's log has no rounds of the other sites, so theirs are `null`. */
+  /** A node's figure. Without its log, only its accounts tell any, and the others are `null`. */
   figure(key, index) {
-    const site = this.settings?.site;
-    const isElsewhere = site !== undefined && this.nodes.ids[index] !== site;
-    return isElsewhere && ["round", "iterations"].includes(key) ? null : this.nodes[key]?.[index];
+    const value = this.nodes[key]?.[index];
+    if (!this.unlogged?.has(this.nodes.ids[index])) return value;
+    return (["round", "iterations"].includes(key) && value) || null;
   }
 
-  /** The name of a node's status; a node that stopped at its end is `finished`. */
   stateName(index) {
-    const { ids, status } = this.nodes;
-    return status[index] === "stopped" && this.finished?.has(ids[index]) ? "finished" : stateOf(status[index]).name;
+    return stateOf(this.nodes.status[index]).name;
   }
 
   _join({ ids, x, y }) {
@@ -109,7 +107,7 @@ export class Run extends EventTarget {
     this.nodes.x.push(...x);
     this.nodes.y.push(...y);
     for (const column of COLUMNS) {
-      const empty = column === "status" ? "waiting" : null;
+      const empty = column === "status" ? "unknown" : null;
       this.nodes[column]?.push(...ids.map(() => empty));
     }
   }

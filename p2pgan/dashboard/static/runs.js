@@ -39,7 +39,7 @@ export function standing({ state, iterations, total }) {
 function show(answer = told) {
   told = answer;
   if (!told) return;
-  const { runs, comparisons } = told;
+  const { runs, comparisons, waiting = [] } = told;
   const words = search.value.toLowerCase().split(/\s+/);
   const textOf = ({ name, about, state, verdict }) => `${name} ${about} ${verdict} ${STATES[state] ?? state}`.toLowerCase();
   const found = runs.filter((run) => words.every((word) => textOf(run).includes(word))).sort(inOrder);
@@ -54,7 +54,9 @@ function show(answer = told) {
   byId("both").textContent = ["Tick two runs to compare", "Tick one more", "Show side by side"][picked.length];
   byId("rest").hidden = found.length <= most;
   byId("no-list").hidden = true;
-  byId("no-run").hidden = runs.length > 0;
+  byId("no-run").hidden = runs.length + waiting.length > 0;
+  byId("waiting").hidden = !waiting.length;
+  byId("waiting").textContent = waiting.join(". ").replaceAll("`", "");
   byId("no-match").hidden = found.length > 0 || !runs.length;
   byId("comparisons").hidden = !comparisons.length;
   const links = comparisons.map((name) => element("a", { href: linkTo({ comparison: name }) }, name));

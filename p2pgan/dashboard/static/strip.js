@@ -71,7 +71,7 @@ export class Strip {
 
   _troubles() {
     const { troubles, nodes, is_shared } = this.glance;
-    const name = "Dead, stuck or diverged";
+    const name = "Nodes not at work";
     const [first, ...rest] = Object.entries(troubles).map(([what, ids]) => this._trouble(what, ids));
     const hub = is_shared ? " and the coordinator" : "";
     const all = `of ${many(nodes, "node")}${hub}`;
@@ -91,23 +91,23 @@ export class Strip {
   }
 }
 
-function learning({ verdict, trend, tone, fid, margin, first_fid, lowest_fid, real_fid }) {
+function learning({ verdict, trend, tone, fid, margin, basis, first_fid, lowest_fid, real_fid }) {
   const turn = trend === "worse" && lowest_fid < first_fid ? lowest_fid : null;
   const way = [first_fid, turn, fid].filter((value) => value !== null).map(number).join(" → ");
   const none = trend === "diverged" ? "FID is not finite" : "no score";
   const real = real_fid === null ? "" : ` · real images score ${number(real_fid)}`;
-  const note = [element("b", {}, titled(way ? `FID ${way}${margin && fid !== null ? ` ± ${number(margin)}` : ""}` : none)), real];
+  const note = [element("b", {}, titled(way ? `FID ${way}${margin && fid !== null ? ` ± ${number(margin)}` : ""}` : none)), way && basis ? ` ${basis}` : "", real];
   return { name: titled("Learning (lower FID is better)"), big: [verdict], note, tone };
 }
 
-function progress({ standing, outcome, title, iterations, total, share }) {
+function progress({ standing, outcome, trend, title, iterations, total, share }) {
   const state = outcome?.status && outcome.state !== "interrupted" ? outcome.state : standing;
   const bar = element("progress", { value: share.toFixed(3), "aria-label": "Progress" });
   return {
     name: title,
     big: [count(iterations), element("small", {}, `${total ? ` of ${count(total)}` : ""} iterations`)],
     note: total || share ? [bar, ` ${Math.floor(100 * share)}%`] : [],
-    tone: { silent: "bad", failed: "bad", stopped: "warn", incomplete: "warn" }[state],
+    tone: trend === "failed" ? "bad" : { silent: "bad", failed: "bad", stopped: "warn", incomplete: "warn" }[state],
   };
 }
 

@@ -40,14 +40,18 @@ export const FATES = {
 /** The label, shape and theme color of each node state. */
 export const STATES = {
   up: { name: "up", shape: "circle", color: "--series-1" },
-  waiting: { name: "not started", shape: "ring", color: "--quiet" },
+  unknown: { name: "unknown", shape: "ring", color: "--quiet" },
+  waiting: { name: "waiting", shape: "ring", color: "--series-1" },
+  paused: { name: "paused", shape: "square", color: "--warn" },
+  asleep: { name: "asleep", shape: "ring", color: "--warn" },
   degraded: { name: "degraded", shape: "diamond", color: "--warn" },
   suspect: { name: "suspect", shape: "triangle", color: "--warn" },
   dead: { name: "dead", shape: "cross", color: "--bad" },
   stopped: { name: "stopped", shape: "square", color: "--quiet" },
+  finished: { name: "finished", shape: "square", color: "--quiet" },
 };
 
-export const stateOf = (status) => STATES[status] ?? STATES.waiting;
+export const stateOf = (status) => STATES[status] ?? STATES.unknown;
 
 const OF_SINGLE = { FID: "test loss", MS: "accuracy" };
 let isSingle = false;

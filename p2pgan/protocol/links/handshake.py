@@ -173,6 +173,8 @@ class Link:
     """Whether the current overlay has this edge. Links stay for late vectors and returns."""
     detached_s: float = 0.0
     """When the edge was removed."""
+    heard_s: float | None = None
+    """When its latest message came."""
     faults: int = 0
     patience_s: float = 0.0
     """How long the next hello waits for an answer."""

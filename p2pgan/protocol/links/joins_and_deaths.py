@@ -213,7 +213,7 @@ class Rewiring:
         its address changed."""
         before, after = change.before, change.after
         if after.state == "dead" and (before is None or before.state not in GONE):
-            self._core.log(schema.PeerLost(peer=after.node, reason="silent"))
+            self._neighborhood.log_loss(after.node, "silent")
         self._redial(after.node)
 
     def _redial(self, peer: str) -> None:

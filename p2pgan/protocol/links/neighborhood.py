@@ -70,6 +70,9 @@ NOT_YET_S: Final = 5.0
 MAX_REFUSALS_RECORDED: Final = 256
 """Distinct refusals logged, so that a persistent stranger cannot fill the disk."""
 
+_UNNOTICED_S: Final = 16.0
+"""Heartbeats end a connection that is broken for so long, so a longer silence was only idle."""
+
 _DETAILED: Final = (OTHER_NETWORKS, OTHER_RUNS, OTHER_SETTINGS, OTHER_VIEWS)
 
 UNKNOWN_CALLER: Final = "(unknown)"
@@ -271,12 +274,19 @@ class Neighborhood:
         unaffected."""
         link = self.link_of(peer)
         if link.outward is Outward.READY and self._is_logged(link):
-            logged = "left" if link.left else reason
-            self._core.log(schema.PeerLost(peer=peer, reason=logged))
+            self.log_loss(peer, "left" if link.left else reason)
         link.outward = Outward.DOWN
         self._note(link)
         if link.faults < MAX_FAULTS:
             self._greetings.drop(peer)
+
+    def log_loss(self, peer: str, reason: str) -> None:
+        """Logs that a peer is lost, and since when it has been silent."""
+        link, silent_s = self.links.get(peer), 0.0
+        if link and link.heard_s is not None and reason in ("silent", "disconnected"):
+            silent_s = min(round(self._core.now - link.heard_s, 1), _UNNOTICED_S)
+        silence = silent_s if silent_s >= 1 else None
+        self._core.log(schema.PeerLost(peer=peer, reason=reason, silent_s=silence))
 
     def _is_logged(self, link: Link) -> bool:
         return link.is_attached or not self.is_open

@@ -98,7 +98,7 @@ class ViewLinks:
 
     def detach(self, peer: str, reason: str) -> None:
         if reason == "silent" or self.is_up(peer):
-            self._core.log(schema.PeerLost(peer=peer, reason=reason))
+            self._neighborhood.log_loss(peer, reason)
         self._neighborhood.attach(peer, False)
         self._idle(peer)
 

@@ -203,11 +203,19 @@ def split_findings(run: Evidence, causes: Sequence[Finding]) -> Iterator[Finding
             nodes=parts[0],
             what=f"{why}the overlay splits into parts that do not mix: {groups}",
             cost="while they are apart, each learns only its own sites' images",
-            remedy="add a link between the parts",
+            remedy="mend the links"
+            if _are_linked(run, parts[0], gone)
+            else "add a link between the parts",
             severity=min((cause.severity for cause in causes), default=1) if lacking else 1.0,
         )
     elif not (causes or run.unlogged):
         yield from _bottleneck(run)
+
+
+def _are_linked(run: Evidence, part: Sequence[str], gone: Collection[str]) -> bool:
+    """Returns whether a part has a link to every other node, so that none could be added."""
+    others = run.neighbors.keys() - {*part, *gone}
+    return all(others.issubset(run.neighbors[node]) for node in part)
 
 
 def _bottleneck(run: Evidence) -> Iterator[Finding]:

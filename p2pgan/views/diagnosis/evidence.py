@@ -9,16 +9,18 @@ from typing import Final
 
 import msgspec
 
+from p2pgan.config.sites import DIALS_OUT
 from p2pgan.files import natural
 from p2pgan.record.history import RunHistory, figure_in
+from p2pgan.record.presence import Span
 from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.record.schema import STATES_TOLD, Account, NodeState
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import has_partial_views, traits_of
 from p2pgan.views.diagnosis.timings import (
     STALL_ROUNDS,
     STALL_S,
     Contact,
-    Span,
     Timings,
     common,
     length_s,
@@ -38,10 +40,16 @@ class _Edge(msgspec.Struct):
     target: str
 
 
+class _Site(msgspec.Struct):
+    id: str
+    address: str | None = None
+
+
 class _Overlay(msgspec.Struct):
     """The edges in a run's `overlay.json`. Building its graph would take longer than a summary."""
 
-    edges: list[_Edge]
+    edges: list[_Edge] = []
+    nodes: list[_Site] = []
 
 
 def pair_of(one: str, other: str) -> Pair:
@@ -56,10 +64,13 @@ def typical(values: Iterable[float]) -> float:
 class Evidence:
     """Who should have taken part in a run, and when each node did."""
 
-    def __init__(self, log: Log, timings: Timings, history: RunHistory, tally: VectorTally) -> None:
+    def __init__(
+        self, log: Log, timings: Timings, history: RunHistory, tally: VectorTally, faulted: set[str]
+    ) -> None:
         self._log, self.history, self.tally, self.gone = log, history, tally, history.gone
-        self.is_virtual, self.is_lockstep = timings.is_virtual, timings.is_lockstep
-        self.faulted = timings.faulted
+        self.is_virtual, self.is_lockstep = history.is_virtual, history.clock.is_lockstep
+        self.presence, self.faulted = history.presence, faulted
+        """`faulted` has the nodes that a simulator has stopped or cut off."""
         self.nodes = {name: node for name, node in timings.nodes.items() if name}
         """The nodes whose own logs are there."""
         self.trainers = {name: node for name, node in self.nodes.items() if name != COORDINATOR}
@@ -83,15 +94,31 @@ class Evidence:
         return times.contacts.get(peer, _NO_CONTACT) if times else _NO_CONTACT
 
     @cached_property
+    def _overlay(self) -> _Overlay:
+        with suppress(OSError, ValueError):
+            if isinstance(self._log, RunDirectory):
+                return msgspec.json.decode(self._log.overlay_json.read_bytes(), type=_Overlay)
+        return _Overlay()
+
+    @cached_property
+    def callers(self) -> set[str]:
+        """The sites that only dial out, as planned."""
+        return {site.id for site in self._overlay.nodes if DIALS_OUT in (site.address or "")}
+
+    def lost(self, node: str, peer: str) -> list[Span]:
+        """Returns when `node` had lost `peer`, by its log or its account."""
+        return self.aligned(node, self.presence.lost.get((node, peer), ()))
+
+    def rests(self, node: str, *states: NodeState) -> list[Span]:
+        """Returns when a node was in these states, by default when it was paused or asleep."""
+        return self.aligned(node, self.presence.spans(node, *states or ("paused", "asleep")))
+
+    @cached_property
     def planned(self) -> set[Pair]:
         """The links that the overlay provides; none if the run does not keep to its overlay."""
         if self._is_connected:  # a link that was never used cannot be at fault
             return set()
-        log, edges = self._log, []
-        with suppress(OSError, ValueError):
-            if isinstance(log, RunDirectory):
-                edges = msgspec.json.decode(log.overlay_json.read_bytes(), type=_Overlay).edges
-        names = {node: name for name, node in ids_in(log).items()}
+        edges, names = self._overlay.edges, {node: name for name, node in ids_in(self._log).items()}
         ends = [[names.get(end, end) for end in (edge.source, edge.target)] for edge in edges]
         if self.has_coordinator:
             workers = {end for pair in ends for end in pair} - {COORDINATOR}
@@ -188,16 +215,19 @@ class Evidence:
         again = contact.awaited if pair_of(node, peer) in self.planned else []
         left = [*contact.departures, (contact.left_s, math.inf)]
         after = left if ends_together and peer not in self.nodes else []
-        return self.aligned(node, [*before, *contact.lost, *again, *after])
+        return self.aligned(node, [*before, *again, *after]) + self.lost(node, peer)
 
     @cached_property
     def away(self) -> dict[str, list[Span]]:
         """When each node was missing from the training of the others."""
         away = {
-            name: self._not_running(name) + self.stalls[name] + node.offline
-            for name, node in self.nodes.items()
+            name: self._not_running(name) + self.stalls[name] + self.rests(name)
+            for name in self.nodes
         }
         for name in self.unlogged:
+            if account := self.presence.accounts.get(name):
+                away[name] = self._away_by(account)
+                continue
             witnesses = [one for one in self.neighbors[name] if one in self.nodes]
             watched, seen = [], []
             for witness in witnesses:
@@ -206,6 +236,14 @@ class Evidence:
                 seen += without(lives, self.out_of_reach(witness, name))
             away[name] = without(watched, seen)
         return {name: common(away.get(name, ()), self.training) for name in self.neighbors}
+
+    def _away_by(self, account: Account) -> list[Span]:
+        """Returns when a site was away by its own account, or out of reach since."""
+        name, changes = account.site, self.presence.changes(account.site)
+        away = self.rests(name, "paused", "asleep", "dead", "stopped", "waiting")
+        lost = [span for peer in self.nodes for span in self.lost(peer, name)[-1:]]
+        late = [(-math.inf, from_s) for from_s, _ in changes[:1] if len(changes) < STATES_TOLD]
+        return [*away, *late, *(span for span in lost if span[1] == math.inf)]
 
     def _not_running(self, name: str) -> list[Span]:
         node, end = self.nodes[name], self.history.ends.get(name)
@@ -238,6 +276,8 @@ class Evidence:
                     if (times := self.nodes.get(peer))
                     for span in self.aligned(peer, times.stalls + times.long_waits)
                 ]
+                for peer in self.neighbors[name]:
+                    others += self.rests(peer, "paused", "asleep", "dead") + self.lost(name, peer)
                 is_alone = length_s(common([wait], others)) < length_s([wait]) / 2
                 has_no_slow_peer = all(
                     peer in self.nodes and self.nodes[peer].iteration_s < 2 * node.iteration_s
@@ -250,12 +290,16 @@ class Evidence:
     def trained_s(self, name: str) -> float:
         """Returns for how long a node has trained without standing still."""
         node = self.nodes[name]
-        return max(0.0, node.train_s - length_s(node.stalls))
+        # A daemon's pause interrupts its training, while a simulated one is a part of it.
+        rests = self.rests(name) if self.is_virtual else self.rests(name, "asleep")
+        rested_s = length_s(common(self.aligned(name, node.rested), rests))
+        return max(0.0, node.train_s - length_s(node.stalls) - rested_s)
 
     def waiting_s(self, name: str) -> float:
         """Returns for how long a node has run without training or scoring."""
         node = self.nodes[name]
-        running_s = length_s(node.lives) - length_s(self.stalls[name])
+        lives = self.aligned(name, node.lives)
+        running_s = length_s(without(lives, self.stalls[name] + self.rests(name)))
         return max(0.0, running_s - self.trained_s(name) - node.score_s)
 
     def together(self, pair: Pair) -> list[Span]:

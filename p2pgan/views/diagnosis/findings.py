@@ -7,7 +7,7 @@ import msgspec
 
 from p2pgan.files import natural
 from p2pgan.text.escaping import printable
-from p2pgan.text.wording import duration_text, names_text
+from p2pgan.text.wording import count_text, duration_text, names_text
 
 NAMED_MAX: Final = 3
 """The most nodes or links that a sentence names."""
@@ -30,6 +30,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     remedy: str = ""
     severity: float = 0.0
     """Roughly the share of the run's time, training or exchanges that is lost."""
+    spans: list[tuple[float, float]] = []
+    """When it held, in seconds since the run's start, if it is a cut."""
     costs_only_time: bool = False
     """Whether the run still does all its training, only later."""
 
@@ -114,6 +116,13 @@ def percent_text(share: float) -> str:
 
 def seconds_text(time_s: float) -> str:
     return f"{1000 * time_s:.3g} ms" if time_s < 0.9995 else duration_text(time_s)
+
+
+def spans_text(spans: Sequence[tuple[float, float]]) -> str:
+    """Returns the times of the longest of some spans, and counts the others."""
+    from_s, to_s = max(spans, key=lambda span: span[1] - span[0])
+    more = f", and {count_text(len(spans) - 1, 'more time')}" if len(spans) > 1 else ""
+    return f"from {duration_text(max(0.0, from_s))} to {duration_text(to_s)}{more}"
 
 
 def quoted(node: str) -> str:

@@ -2,26 +2,31 @@
 
 import math
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import reduce
 from statistics import fmean, median_low
 from typing import Final
 
+from p2pgan.record.presence import Span
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, duration_text, figure_text
 from p2pgan.types import COORDINATOR
-from p2pgan.views.diagnosis.evidence import Evidence, Pair, typical
+from p2pgan.views.diagnosis.evidence import Evidence, Pair, pair_of, typical
 from p2pgan.views.diagnosis.findings import (
     EXPECTED,
     MEND_REFUSAL,
+    NAMED_MAX,
     Finding,
     links_text,
+    nodes_text,
     percent_text,
     quoted,
     seconds_text,
+    spans_text,
 )
 from p2pgan.views.diagnosis.nodes import absent_s
-from p2pgan.views.diagnosis.timings import Span, common, length_s
+from p2pgan.views.diagnosis.timings import common, length_s, united, without
 
 LOST: Final = frozenset(
     {"unacknowledged", "unanswered", "peer_lost", "incomplete", "order", "digest"}
@@ -45,6 +50,9 @@ _SLOW_SHARE, _SLOW_S = 0.5, 0.25
 
 _OUTLIER: Final = 5
 """A transfer of a fifth of that time is slow too, if other links are five times as fast."""
+
+_RECONNECT_S: Final = 20.0
+"""The longest that a connection takes to be found lost, or to return."""
 
 _CHECK: Final = "check the addresses, firewalls and bandwidth, or take the link out of the overlay"
 
@@ -123,11 +131,12 @@ def _measured(
     arrived = crossed[pair], crossed[back]
     transfer_s, size_bytes = _transfer(run, pair)
     down_s = length_s(common(run.out_of_reach(*pair) + run.out_of_reach(*back), together))
+    down_s *= not _is_one_sided(run, pair)
     silent_s = length_s(common(common(_silences(run, pair), _silences(run, back)), together))
     is_overdue = silent_s > _SILENT_CYCLES * (cycle_s + len(run.neighbors) * transfer_s)
     # A connection is found broken only some time after its last vector.
     has_cost = down_s > run.round_s or (down_s and lost[pair] + lost[back])
-    has_broken = has_cost and run.contact(*pair).lost and run.contact(*back).lost
+    has_broken = has_cost and run.lost(*pair) and run.lost(*back)
     if (has_broken and any(arrived)) or (is_overdue and _keep_step(run, pair)):
         down_s = max(down_s, silent_s)
     # A connection that outlasts an outage loses nothing, but holds its vectors until the end.
@@ -137,7 +146,7 @@ def _measured(
     least_s = max(_LOST_SHARE * run.duration_s, _LOST_MIN * run.round_s, 2 * run.noise_s)
     is_whole = down_s >= together_s > run.duration_s / 2
     # What is sent to an absent node is lost on any link.
-    if is_offline := any(run.nodes[end].offline for end in pair if end in run.nodes):
+    if is_offline := any(map(run.rests, pair)):
         transfer_s = 0.0  # its vectors have waited for the node, and not for the link
     is_excused = is_offline or (
         any(absent_s(run, end) for end in pair)
@@ -215,7 +224,11 @@ def link_findings(run: Evidence, links: Sequence[Link]) -> Iterator[Finding]:
     floor_s = min(_SLOW_S, max(_SLOW_S / _OUTLIER, _OUTLIER * usual_s))
     slow_s = max(_SLOW_SHARE * run.training_s, floor_s) if run.training_s else math.inf
     dead, one_way, slow, down, lossy, indirect = (list[Link]() for _ in range(6))
+    healed = _healed_cuts(run)
+    yield from _cuts(run, healed)
     for link in links:
+        if link.ends in healed:
+            link = replace(link, down_s=0.0, lost=(0, 0))
         if link.is_dead:
             dead.append(link)
         elif link.blocked:
@@ -238,6 +251,66 @@ def link_findings(run: Evidence, links: Sequence[Link]) -> Iterator[Finding]:
     ):
         if found:
             yield describe(run, found)
+
+
+def _is_one_sided(run: Evidence, pair: Pair) -> bool:
+    """Returns whether a coordinator has only given up waiting for a worker that still had it."""
+    worker = next((end for end in pair if end != COORDINATOR), "")
+    is_logged = COORDINATOR in pair and worker in run.nodes
+    return (
+        is_logged
+        and bool(run.contact(worker, COORDINATOR).joins)
+        and not run.lost(worker, COORDINATOR)
+    )
+
+
+def _healed_cuts(run: Evidence) -> dict[Pair, list[Span]]:
+    """Returns when links that work again were lost, although both of their ends were at work."""
+    healed = {}
+    for pair in {pair_of(*way) for way in run.presence.lost}.intersection(run.pairs):
+        ours, theirs = run.lost(*pair), run.lost(*pair[::-1])
+        away = [span for end in pair for span in run.away[end] + run.rests(end, "dead", "stopped")]
+        cuts = []
+        if _is_one_sided(run, pair):
+            continue
+        for loss in united(ours + theirs):
+            # Each end knows only that the link worked before and after its own loss.
+            both = common(common([loss], ours), theirs) or [loss]
+            # A loss lasts a little longer than an absence that has caused it.
+            least_s = _RECONNECT_S if common([loss], away) else 2 * run.noise_s
+            parts = without(both, away)
+            cuts += [one for one in parts if length_s(common([one], run.training)) > least_s]
+        if cuts and cuts[-1][1] < math.inf:
+            healed[pair] = cuts
+    return healed
+
+
+def _cuts(run: Evidence, healed: Mapping[Pair, list[Span]]) -> Iterator[Finding]:
+    """Yields each time at which links were cut, with the node that has lost all of its own."""
+    cuts = united(span for spans in healed.values() for span in spans)
+    for times in [[cut] for cut in cuts] if len(cuts) <= NAMED_MAX else [cuts]:
+        spans = {pair: shared for pair in sorted(healed) if (shared := common(healed[pair], times))}
+        ends = Counter(end for pair in spans for end in pair)
+        alone = [
+            end for end, count in ends.items() if count == len(run.neighbors[end]) == len(spans)
+        ]
+        what = f"{links_text([*spans])} {'were' if len(spans) > 1 else 'was'} cut"
+        if len(alone) == 1:
+            what = f"{nodes_text(alone)} was cut off"
+            # It was cut off only while none of its links worked.
+            times = reduce(common, spans.values()) or times
+        share = run.share_of(length_s(common(times, run.training)))
+        is_simulated = run.faulted.intersection(ends)
+        yield Finding(
+            kind="healed_cut",
+            nodes=alone if len(alone) == 1 else [],
+            links=[*spans],
+            spans=times,
+            what=f"{what} {spans_text(times)}; the cut has healed",
+            cost=f"no exchange there in {percent_text(share)} of the run",
+            remedy=EXPECTED if is_simulated else "if it happens again, check the network there",
+            severity=share * len(ends) / len(run.neighbors) / 2,
+        )
 
 
 def _named(run: Evidence, links: Sequence[Link]) -> str:
@@ -342,7 +415,11 @@ def _detour(run: Evidence, link: Link) -> str:
     """Returns why a link is not direct, if it is not."""
     for node, peer in (link.ends, link.ends[::-1]):
         route = run.contact(node, peer).route
-        if route is not None and route.outward in ("reverse", "relayed"):
+        if (
+            route is not None
+            and peer not in run.callers
+            and route.outward in ("reverse", "relayed")
+        ):
             way = f"{quoted(route.relay)} relays" if route.relay else "it connects one way only"
             reason = f" ({printable(route.reason)})" if route.reason else ""
             return f"{quoted(node)} cannot reach {quoted(peer)}{reason}, so {way}"

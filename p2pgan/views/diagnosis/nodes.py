@@ -5,19 +5,22 @@ from collections.abc import Iterator, Mapping
 from statistics import median_low
 from typing import Final
 
+from p2pgan.record.schema import NodeState
 from p2pgan.text.wording import count_text, duration_text
 from p2pgan.types import COORDINATOR
 from p2pgan.views.diagnosis.evidence import Evidence, typical
 from p2pgan.views.diagnosis.findings import (
     EXPECTED,
     MEND_REFUSAL,
+    NAMED_MAX,
     Finding,
     nodes_text,
     percent_text,
     quoted,
     seconds_text,
+    spans_text,
 )
-from p2pgan.views.diagnosis.timings import length_s, without
+from p2pgan.views.diagnosis.timings import common, length_s, without
 
 _SLOW: Final = 1.75
 """A node is slow if it takes so many times as long as the median of the nodes that keep up."""
@@ -36,6 +39,16 @@ _SCORING_SHARE: Final = 1 / 3
 _SCORING_S: Final = 60.0
 
 _FASTER: Final = "give it a faster or less busy machine"
+
+_REACH: Final = "check that it runs, and that its address can be reached"
+
+_RESTS: Final[Mapping[NodeState, tuple[str, str]]] = {
+    "paused": ("was paused", "let it go on with `p2pgan node resume`"),
+    "asleep": (
+        "was asleep",
+        "keep its machine from sleeping, and its process from being suspended",
+    ),
+}
 
 
 def node_findings(run: Evidence) -> Iterator[Finding]:
@@ -188,8 +201,10 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
     """Returns how a node was absent, and the remedy."""
     spans = run.away[name]
     is_late, is_gone = spans[0][0] <= run.training[0][0], spans[-1][1] >= run.training[-1][1]
-    if name in run.nodes and length_s(run.nodes[name].offline) > length_s(spans) / 2:
-        return "went offline", EXPECTED
+    for state, (how, remedy) in _RESTS.items():
+        if length_s(rests := common(run.rests(name, state), spans)) > length_s(spans) / 2:
+            is_over = run.presence.state(name) != state
+            return f"{how} {spans_text(rests)}", "" if is_over and state == "paused" else remedy
     if any(run.contact(peer, name).is_refused for peer in run.neighbors[name]):
         return "was refused", MEND_REFUSAL
     # An absence that began before the resume has another cause.
@@ -199,13 +214,17 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
         how = "came late" if is_back else "did not come back"
         return f"{how} after a resume", "resume all nodes together, or raise `daemon.wait_s`"
     if name not in run.nodes:
-        how = "never came" if length_s(spans) >= run.duration_s else "was out of reach"
-        return how, "check that it runs, and that its address can be reached"
+        if length_s(spans) >= run.duration_s:
+            return "never came", _REACH
+        is_told = name in run.presence.accounts and not is_gone
+        how = "was not training" if is_told else "was out of reach"
+        return f"{how} {spans_text(spans)}", _REACH if is_gone else "its own log tells why"
     if length_s(run.stalls[name]) > length_s(spans) / 2:
         return "stood still", "check whether its machine sleeps, swaps or has other work"
     if is_gone:
-        how = "stopped early" if run.history.ends.get(name) else "fell silent"
-        return "died" if name in run.gone else how, "start it again with `--resume`"
+        if not (run.history.ends.get(name) or run.presence.state(name) == "dead"):
+            return "fell silent", "check that it runs, or else start it again with `--resume`"
+        return "died" if name in run.gone else "stopped early", "start it again with `--resume`"
     if is_late and len(spans) == 1:
         if run.planned and not any(name in pair for pair in run.planned):  # no one awaits it
             return "joined late", "list it in the overlay of the next run"
@@ -218,6 +237,8 @@ def _absent(run: Evidence) -> Iterator[Finding]:
     groups: dict[tuple[str, str], list[str]] = {}
     for name in sorted(times_s, key=lambda name: -times_s[name]):
         how, remedy = _absence(run, name)
+        if len(times_s) > NAMED_MAX:  # the times of each would make too many findings
+            how = how.partition(" from ")[0]
         groups.setdefault((how, EXPECTED if name in run.faulted else remedy), []).append(name)
     for (how, remedy), names in groups.items():
         share = run.share_of(times_s[names[0]])

@@ -1,7 +1,7 @@
 """Measures the time of each node and link in one pass over a log.
 
-Times are on the clock of the node that wrote the record, and clocks need not agree. Of the faults
-that a simulator has injected, only absences are timed, which it has planned and nobody need find.
+Times are seconds since the run's start, on the clock of the node that wrote the record, and clocks
+need not agree.
 """
 
 import math
@@ -12,11 +12,10 @@ from typing import Any, Final
 
 from p2pgan.record import schema
 from p2pgan.record.history import figure_in
+from p2pgan.record.order import RecordClock
+from p2pgan.record.presence import Span
 from p2pgan.record.schema import Record
 from p2pgan.types import COORDINATOR
-
-Span = tuple[float, float]
-"""A start and an end in seconds."""
 
 
 def united(spans: Iterable[Span]) -> list[Span]:
@@ -64,10 +63,8 @@ class Contact:
     joins: int = 0
     joined_s: float = math.inf
     """The time of the first handshake."""
-    lost: list[Span] = field(default_factory=list)
-    """When the peer was out of reach. The last span is endless if it still is."""
     awaited: list[Span] = field(default_factory=list)
-    """From each restart of the node until the next handshake."""
+    """From each restart of the node, or leave of the peer, until the next handshake."""
     route: schema.LinkChanged | None = None
     is_refused: bool = False
     sends: int = 0
@@ -99,10 +96,6 @@ class Contact:
     lags_s: list[float] = field(default_factory=list)
     """By how much the node has sent later than the peer in the same round."""
 
-    @property
-    def is_lost(self) -> bool:
-        return _is_open(self.lost)
-
 
 @dataclass(slots=True)
 class NodeTimes:
@@ -125,6 +118,7 @@ class NodeTimes:
     """The start of its first round, and the end of its last."""
     marked_s: float = 0.0
     """The end of its latest job, after which a scoring may begin."""
+    rested_s: float = -math.inf
     round: int = 0
     iterations: int = 0
     restored: int = 0
@@ -140,8 +134,9 @@ class NodeTimes:
     usual_s: float = 0.0
     """The sums over its usual rounds, which leave out the warm-up of a process and stalls."""
     stalls: list[Span] = field(default_factory=list)
+    rested: list[Span] = field(default_factory=list)
+    """The trainings of the rounds in which it has paused or slept."""
     long_waits: list[Span] = field(default_factory=list)
-    offline: list[Span] = field(default_factory=list)
     partner: Contact | None = None
     merges: list[schema.VectorMixed] = field(default_factory=list)
     """The latest receiver and the merges of the current round."""
@@ -171,13 +166,11 @@ class NodeTimes:
 class Timings:
     """Collects `NodeTimes` from records in the order of a merged log."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock: RecordClock) -> None:
         self.nodes: dict[str, NodeTimes] = {}
-        self.is_virtual = self.is_lockstep = False
+        self._clock = clock
         self.is_connected = False
         """Whether the nodes start connected, without handshakes."""
-        self.faulted: set[str] = set()
-        """The nodes that a simulator has stopped or cut off."""
         self._period = 0
         self._under_way: dict[str, tuple[Contact, float]] = {}
         self._handlers: dict[str, Callable[[str, NodeTimes, Any, float], None]] = {
@@ -191,6 +184,7 @@ class Timings:
             **dict.fromkeys(("checkpoint_saved", "agreed"), self._mark),
             "node_stopped": self._stopped,
             "averaged": self._averaged,
+            "state_changed": self._rests,
             **dict.fromkeys(("peer_joined", "peer_recovered", "peer_lost"), self._met),
             **dict.fromkeys(("link_changed", "peer_refused"), self._met),
         }
@@ -203,14 +197,12 @@ class Timings:
             if (handle := handlers.get(kind)) is not None:
                 node = nodes.get(record.node) or self._started(record)
                 handle(record.node, node, record.body, node.zero_s + record.time_s)
-            elif kind == "fault_injected" and isinstance(record.body, schema.FaultInjected):
-                self._fault(record.node, record.body, record.time_s)
+            elif kind == "fault_injected" and record.node in nodes:
+                self._rests(record.node, nodes[record.node], record.body, record.time_s)
             elif kind == "node_started":
                 self._started(record)
             elif kind == "run_started" and isinstance(body := record.body, schema.RunStarted):
-                self.is_virtual = body.time == "virtual"
-                self.is_lockstep = not (record.node or self.is_virtual)
-                if self.is_lockstep:  # its transfers take no time
+                if self._clock.is_lockstep:  # its transfers take no time
                     handlers.pop("vector_sent", None)
                     handlers.pop("vector_received", None)
                 self._period = int(figure_in(body.config, "exchange_every"))
@@ -218,7 +210,7 @@ class Timings:
     # -- nodes -------------------------------------------------------------------------------------
 
     def _started(self, record: Record) -> NodeTimes:
-        now_s = record.time_s if self.is_virtual else record.wall.timestamp()
+        now_s = self._clock.since_s(record)
         if (node := self.nodes.get(record.node)) is None:
             node = self.nodes[record.node] = NodeTimes()
         else:
@@ -226,21 +218,17 @@ class Timings:
             _await_again(node, now_s)
         node.started_s = node.seen_s = node.marked_s = now_s
         node.zero_s = now_s - record.time_s
-        if not self.is_lockstep:
+        if not self._clock.is_lockstep:
             node.undone += max(0, node.iterations - node.restored)
             node.iterations, node.restored = node.restored, 0
         node.merges.clear()
         self.is_connected |= bool(getattr(record.body, "is_connected", None))
         return node
 
-    def _fault(self, name: str, body: schema.FaultInjected, now_s: float) -> None:
-        if body.fault in ("absence", "crash", "cut", "freeze", "partition"):
-            self.faulted.update(body.nodes or [name])
-        if body.fault == "absence" and (node := self.nodes.get(name)):
-            if (body.detail or "").startswith("ends"):
-                _close(node.offline, now_s)
-            elif not _is_open(node.offline):
-                node.offline.append((now_s, math.inf))
+    def _rests(self, _: str, node: NodeTimes, body: Any, now_s: float) -> None:
+        """Notes that a pause or a sleep begins or ends, so that its round is no usual one."""
+        if getattr(body, "fault", "pause") in ("pause", "freeze", "absence"):
+            node.rested_s = now_s
 
     def _stopped(self, name: str, node: NodeTimes, body: schema.NodeStopped, now_s: float) -> None:
         if body.reason == "finished":
@@ -260,7 +248,7 @@ class Timings:
         node.seen_s = node.marked_s = now_s
 
     def _scored(self, _: str, node: NodeTimes, __: schema.Body, now_s: float) -> None:
-        if not self.is_virtual:  # a simulator scores from outside, in no time
+        if not self._clock.is_virtual:  # a simulator scores from outside, in no time
             node.score_s += max(0.0, now_s - node.marked_s)
             node.seen_s = node.marked_s = now_s
 
@@ -279,12 +267,15 @@ class Timings:
                 node.extended_s.append(node.last_s)
         if made > 0:
             node.trained += made
-            if self.is_virtual or not (is_first or self.is_lockstep):
+            is_timed = self._clock.is_virtual or not (is_first or self._clock.is_lockstep)
+            if is_timed and node.rested_s < node.last_s:
                 _time_round(node, made, train_s, wait_s, now_s)
         if (partner := node.partner) is not None and partner.sent_s > now_s - wait_s:
             partner.waited_s += partner.sent_s - (now_s - wait_s)
         _count_merges(node)
         node.train_s += train_s
+        if node.rested_s >= node.last_s:
+            node.rested.append((now_s - wait_s - train_s, now_s - wait_s))
         node.round, node.iterations, node.partner = body.round, body.iterations, None
         node.last_s = node.seen_s = node.marked_s = now_s
 
@@ -293,16 +284,13 @@ class Timings:
     def _met(self, _: str, node: NodeTimes, body: Any, now_s: float) -> None:
         contact, node.seen_s = node.contacts[body.peer], now_s
         if isinstance(body, schema.PeerJoined | schema.PeerRecovered):
-            _close(contact.lost, now_s)
             _close(contact.awaited, now_s)
         match body:
             case schema.PeerJoined():
                 if contact.left_s < now_s:
-                    contact.lost.append((contact.left_s, now_s))
+                    contact.awaited.append((contact.left_s, now_s))
                 contact.joins, contact.left_s = contact.joins + 1, math.inf
                 contact.joined_s, contact.is_refused = min(contact.joined_s, now_s), False
-            case schema.PeerLost(reason="silent" | "disconnected") if not contact.is_lost:
-                contact.lost.append((now_s, math.inf))
             case schema.PeerLost(reason="left"):
                 contact.left_s = now_s
             case schema.LinkChanged():
@@ -330,7 +318,9 @@ class Timings:
             silence_s = length_s(without([(heard_s, now_s)], node.pauses))
             if silence_s > contact.silence_s:
                 contact.silence, contact.silence_s = (heard_s, now_s), silence_s
-        contact.heard_s, contact.rounds = now_s, (body.round, node.round)
+        contact.heard_s = now_s
+        if body.purpose not in ("average", "judge", "adopt", "result"):  # these follow the training
+            contact.rounds = body.round, node.round
         if body.round == contact.sent_round and not contact.sends % contact.stride:
             contact.replies.append((now_s - contact.sent_s, body.bytes))
         if body.exchange in self._under_way:

@@ -284,7 +284,7 @@ class Chart(Drawing, frozen=True):
     def _key_shape(self) -> tuple[int, int]:
         """Returns the most rows of the legend, and its columns."""
         names = [*(line.name for line in self.series), *self.levels, *self.moments]
-        names = [*filter(None, names), *["simulated faults"] * bool(self.faults)]
+        names = [*filter(None, names), *["faults"] * bool(self.faults)]
         columns = max(1, 72 // (8 + max(map(len, names), default=0)))
         return -(-len(names) // columns), columns
 
@@ -325,7 +325,7 @@ class Chart(Drawing, frozen=True):
         for name, at in self.moments.items():
             yield axes.axvline(at, color=INK, linestyle="-."), short(name)
         shades = [axes.axvspan(*span, color=FAULT, alpha=0.12, linewidth=0) for span in self.faults]
-        yield from ((shade, "simulated faults") for shade in shades[:1])
+        yield from ((shade, "faults") for shade in shades[:1])
 
 
 class Matrix(Drawing, frozen=True):

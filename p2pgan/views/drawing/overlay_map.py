@@ -228,7 +228,7 @@ _SQUARE: Final = [(-0.85, -0.85), (0.85, -0.85), (0.85, 0.85), (-0.85, 0.85)]
 _ARM: Final = [(0, -0.4), (0.75, -1.15), (1.15, -0.75)]
 _CORNERS: Final = {
     "finished": _SQUARE,
-    "interrupted": [(0.0, -1.15), (1.15, 0.0), (0.0, 1.15), (-1.15, 0.0)],
+    "stopped": [(0.0, -1.15), (1.15, 0.0), (0.0, 1.15), (-1.15, 0.0)],
     "dead": [((z := complex(*xy) * 1j**turn).real, z.imag) for turn in range(4) for xy in _ARM],
 }
 """The symbol of each state, as on the dashboard. Other states are discs."""
@@ -266,9 +266,9 @@ def nodes_map(
             x,
             y,
             radius=radius,
-            state=(state := states.get(node, "no records")),
+            state=(state := states.get(node, "unknown")),
             corners=_CORNERS.get(state),
-            hollow=state == "no records",
+            hollow=state == "unknown",
             share=shares.get(node),
             label=labels.get(node),
         )

@@ -20,7 +20,6 @@ from p2pgan.record.scores import spread
 from p2pgan.types import COORDINATOR
 from p2pgan.views.exports.tables import check_library
 from p2pgan.views.pictures import saved_sheet
-from p2pgan.views.troubles import Liveness
 
 OVER_NODES: Final = {"mean": "mean", "lowest": "min", "highest": "max"}
 """The aggregates over the nodes that count, each with its field of `Spread`."""
@@ -44,7 +43,7 @@ class Series:
     def __init__(self, log: Log, *, has_samples: bool = True) -> None:
         self._folder = log.path if has_samples and isinstance(log, RunDirectory) else None
         """The folder from which samples are sent."""
-        self._standing, self.history = Liveness(), RunHistory()
+        self.history = RunHistory()
         self._reached: dict[str, int] = {}
         """Iterations of each node."""
         self._waiting: defaultdict[tuple[int, str], array[float]] = defaultdict(lambda: array("d"))
@@ -56,8 +55,8 @@ class Series:
     @property
     def living(self) -> list[str]:
         """Nodes that have started, and have neither stopped nor died."""
-        status = self._standing.status
-        return [node for node in self._reached if status(node) not in ("stopped", "dead")]
+        gone, ends = self.history.gone, self.history.ends
+        return [node for node in self._reached if not (ends.get(node) or node in gone)]
 
     def points(self, records: Iterable[Record]) -> Iterator[MetricPoint]:
         """Yields the losses, scores, sample images and consensus distances found in `records`.
@@ -68,7 +67,6 @@ class Series:
             RecordError: if a node id is not a valid folder name.
         """
         for record in records:
-            self._standing.add(record)
             self.history.add(record)
             match body := record.body:
                 case schema.NodeStarted():

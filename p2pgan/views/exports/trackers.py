@@ -357,7 +357,9 @@ class Feed:
         score nodes after they have stopped.
         """
         log = self._source.log
-        if isinstance(log, RunDirectory) and "" in self._history.seen:
+        if isinstance(log, RunDirectory) and (
+            self._history.is_virtual or self._history.clock.is_lockstep
+        ):
             return log.summary.is_file()
         return bool(self._history.ends) and not self._series.living
 

@@ -5,11 +5,10 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
+from itertools import zip_longest
 from pathlib import Path
 from typing import Final, NamedTuple
 
-import numpy as np
-import numpy.typing as npt
 from msgspec.structs import replace
 
 from p2pgan.config.scorers import networks_of
@@ -20,7 +19,6 @@ from p2pgan.overlay.analysis import overlay_gap
 from p2pgan.overlay.layout import star_around
 from p2pgan.paper import rendered
 from p2pgan.record import schema
-from p2pgan.record.order import RecordClock
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import spread
 from p2pgan.record.traffic import MeasuredTraffic
@@ -28,6 +26,7 @@ from p2pgan.stored.logs import never_averaged
 from p2pgan.text.wording import bytes_text, count_text, figure_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import overlay_with
+from p2pgan.views.diagnosis.timings import united
 from p2pgan.views.drawing.charts import Chart, Drawing, Lanes, Line, Matrix, Number, figure_of
 from p2pgan.views.drawing.overlay_map import CROWD, nodes_map
 from p2pgan.views.pictures import png_inside, saved_sheet
@@ -39,8 +38,6 @@ from p2pgan.views.vectors.mixing import Mixing, mixing_facts, mixing_of
 # --------------------------------------------------------------------------------------------------
 # The report's data beyond the summary, gathered in the same pass over the log.
 
-Course = tuple[npt.NDArray[np.float64], npt.NDArray[np.float64]]
-
 BYTES_MAX: Final = 3_000_000
 """The budget for all saved images of a page, before base64 adds a third."""
 
@@ -49,64 +46,29 @@ MOMENTS_MAX: Final = 10
 
 
 class ReportData:
-    """Collects a log's traffic, losses, samples and pace. Add all records before asking."""
+    """Collects a log's traffic, losses and samples. Add all records before asking."""
 
     def __init__(self) -> None:
-        self.traffic, self._clock = MeasuredTraffic(), RecordClock()
-        self.losses: defaultdict[int, dict[str, schema.RoundFinished]] = defaultdict(dict)
-        """The rounds by their iterations and node."""
+        self.traffic = MeasuredTraffic()
+        self.rounds: list[tuple[str, schema.RoundFinished]] = []
         self.staleness: Counter[int] = Counter()
         """Counts of mixed vectors, by how many rounds they lagged behind their receiver."""
         self.distances: dict[str, float] = {}
         """Each generator's latest distance from the mean."""
-        self.dead: set[str] = set()
-        """The nodes that do not count in the pace, which would otherwise never reach the end."""
         self._samples: defaultdict[str, dict[int, schema.SamplesSaved]] = defaultdict(dict)
-        self._made: dict[str, int] = {}
-        self._steps: list[tuple[str, float, int]] = []
-        """The node, time and further iterations of each advance."""
 
     def add(self, record: schema.Record) -> None:
-        self._clock.see(record)
         self.traffic.add(record)
         node, body = record.node, record.body
         match body:
             case schema.RoundFinished() if node != COORDINATOR or body.loss_g is not None:
-                self.losses[body.iterations][node] = body
+                self.rounds.append((node, body))
             case schema.VectorMixed() if body.staleness_rounds is not None:
                 self.staleness[body.staleness_rounds] += 1
             case schema.SamplesSaved():
                 self._samples[node][body.iterations] = body
             case schema.Consensus() if body.distances:
                 self.distances = body.distances
-        if isinstance(body, schema.RoundFinished | schema.Scores):
-            self._advance(node, body.iterations, self._clock.since_s(record))
-
-    def _advance(self, node: str, iterations: int, at_s: float) -> None:
-        if (more := iterations - self._made.get(node, 0)) > 0:
-            self._made[node] = iterations
-            self._steps.append((node, at_s, more))
-
-    @property
-    def has_pace(self) -> bool:
-        """Whether any node has trained, so that iterations can be converted to time and back."""
-        return bool(self._made)
-
-    def iterations_at(self, at_s: float) -> float:
-        """Returns the coordinator's iterations at a time, or else the mean of the living nodes."""
-        return float(np.interp(at_s, *self._course))
-
-    def time_at(self, iterations: float) -> float:
-        """Returns the seconds after which the run had made so many iterations."""
-        return float(np.interp(iterations, *self._course[::-1]))
-
-    @cached_property
-    def _course(self) -> Course:
-        nodes = set(self._made)
-        nodes = nodes & {COORDINATOR} or nodes - self.dead or nodes
-        steps = [(at_s, more) for node, at_s, more in self._steps if node in nodes]
-        times_s, more = np.array([(0.0, 0), *steps], dtype=float).T
-        return np.maximum.accumulate(times_s), np.cumsum(more) / max(1, len(nodes))
 
     def samples(self, folder: Path) -> dict[int, dict[str, str]]:
         """Returns the saved samples of a few nodes as data URIs, by a few evenly spaced iterations.
@@ -155,6 +117,8 @@ def _some[Item](items: Sequence[Item], most: int) -> list[Item]:
 
 LANES_MAX: Final = 40
 """The most lanes of the timeline. The nodes with the most incidents are shown."""
+
+_RUNNING: Final = ("waiting", "up", "paused", "asleep", "degraded", "suspect")
 
 VALUES_MAX, LINKS_MAX = 25, 1000
 """The most rows for a line of a chart, and in the table of links."""
@@ -205,61 +169,54 @@ class Figures:
     def __init__(self, state: RunState, summary: RunSummary, data: ReportData) -> None:
         self._state, self._summary, self._data = state, summary, data
         self._time = "virtual time, s" if state.history.is_virtual else "time, s"
-        self.states = {node.node: self._state_of(node.node, node.stopped) for node in summary.nodes}
-        data.dead = {node for node, state in self.states.items() if state == "dead"}
+        self.states = {node.node: node.state for node in summary.nodes}
         self._spokes = data.traffic.spokes if COORDINATOR in self.states else Counter()
-
-    def _state_of(self, node: str, stopped: str | None) -> str:
-        standing = self._summary.standing
-        if node not in self._state.tally.writers:
-            return "no records"
-        if stopped is not None:
-            return {"crash": "dead", "finished": "finished"}.get(stopped, "interrupted")
-        if standing == "running":
-            return standing
-        # A simulated coordinator is only a mixing matrix, so it writes no stop record.
-        return "finished" if node == COORDINATOR and standing != "silent" else "dead"
 
     def charts(self) -> list[Shown]:
         """Returns the charts of scores, consensus distance and losses."""
-        summary, rounds = self._summary, sorted(self._data.losses.items())
-        losses = []
+        by_iterations = defaultdict[int, dict[str, schema.RoundFinished]](dict)
+        for node, body in self._data.rounds:
+            by_iterations[self._state.course.iterations_of(body)][node] = body
+        summary, rounds, losses = self._summary, sorted(by_iterations.items()), []
         for net, name in networks_of(summary.scorer).items():
             known = ([getattr(one, f"loss_{net}") for one in of.values()] for _, of in rounds)
             means = [spread([x for x in each if x is not None] or [None]).mean for each in known]
             losses.append(Line.plain(name, zip((made for made, _ in rounds), means, strict=True)))
-        charts = run_charts(summary, by_time=self._state.history.is_virtual)
-        charts.append(Chart("iterations", "loss", losses))
+        is_virtual = self._state.clock.is_virtual
+        timed = run_charts(summary, by_time=True) if is_virtual else []
+        charts = [*run_charts(summary), Chart("iterations", "loss", losses)]
         return [
-            self._on_both_axes(one) for one in charts if any(line.points for line in one.series)
+            self._on_both_axes(*both)
+            for both in zip_longest(charts, timed)
+            if any(line.points for line in both[0].series)
         ]
 
-    def _on_both_axes(self, chart: Chart) -> Shown:
+    def _on_both_axes(self, chart: Chart, timed: Chart | None = None) -> Shown:
         ends = [
             f"{one.name} {figure_text(one.points[-1][1])}".strip()
             for one in chart.series
             if one.points
         ]
-        caption, data = f"{chart.y}, in the end {' and '.join(ends)}", self._data
-        if not data.has_pace or chart.x == "rounds":
-            return Shown(caption, chart)
-        faults = shaded(self._summary)
-        timed = chart.against(self._time, data.time_at) if chart.x == "iterations" else chart
-        counted = (
-            chart if chart.x == "iterations" else chart.against("iterations", data.iterations_at)
-        )
-        spans = [(data.iterations_at(from_s), data.iterations_at(to_s)) for from_s, to_s in faults]
-        return Shown(caption, replace(counted, faults=spans), replace(timed, faults=faults))
+        caption, course = f"{chart.y}, in the end {' and '.join(ends)}", self._state.course
+        if not course.is_known or chart.x == "rounds":
+            return Shown(caption, timed or chart)
+        faults, timed = shaded(self._summary), timed or chart.against(self._time, course.time_at)
+        spans = [(course.iterations_at(begin), course.iterations_at(end)) for begin, end in faults]
+        return Shown(caption, replace(chart, faults=spans), replace(timed, faults=faults))
+
+    @cached_property
+    def _arrived(self) -> Counter[tuple[str, str]]:
+        """What has crossed each link. Where only its sender tells, that is what it has not lost."""
+        known = {node.node for node in self._summary.nodes if node.source != "peers"}
+        arrived = self._spokes.copy()
+        for link in self._state.links():
+            count = link.received if link.receiver in known else link.sent - link.dropped
+            arrived[link.sender, link.receiver] += count
+        return arrived
 
     def overlay(self) -> Shown | None:
         """Returns the map, with each node's state and score and each edge's traffic."""
-        log, tally, carried = self._state.log, self._state.tally, self._spokes.copy()
-        for edge in tally.edges():
-            # A vector for a node without a log has arrived unless its sender says otherwise.
-            is_logged = edge.receiver in tally.writers
-            carried[edge.sender, edge.receiver] += (
-                edge.received if is_logged else edge.sent - edge.dropped
-            )
+        log, carried = self._state.log, self._arrived
         try:
             if COORDINATOR in self.states:
                 overlay = star_around(node for node in self.states if node != COORDINATOR)
@@ -282,11 +239,7 @@ class Figures:
 
     def exchanges(self) -> Shown | None:
         """Returns how many transfers each node has received from each other one, if any."""
-        tally = self._state.tally
-        arrived = self._spokes + Counter(
-            {(e.sender, e.receiver): e.received for e in tally.edges()}
-        )
-        nodes = tally.nodes()
+        arrived, nodes = +self._arrived, [*self.states]
         if not arrived or len(nodes) > DENSE_NODES_MAX:
             return None
         pairs = len(nodes) * (len(nodes) - 1)
@@ -298,7 +251,7 @@ class Figures:
 
     def links(self) -> list[list[str]]:
         """Returns a row for each of the busiest ways between two nodes, with what has crossed."""
-        edges = self._state.tally.edges()
+        edges = self._state.links()
         least = min(sorted(edge.sent for edge in edges)[-LINKS_MAX:], default=0)
         return [
             [
@@ -341,7 +294,7 @@ class Figures:
                 "share, %", group.nodes, shares, rows="networks of", columns="trained by"
             )
             yield Shown("Share of each node's training in each node's networks", matrix)
-        made = {0: 0} | self._state.iterations_at
+        made = {0: 0} | self._state.course.by_round
         for net, fit in group.spread.items():
             if net.lower() in names:
                 lines = [
@@ -371,24 +324,21 @@ class Figures:
             f", of which the {LANES_MAX} most affected are shown" if len(counts) > LANES_MAX else ""
         )
         timed = self._lanes(nodes, self._time, float)
-        if not self._data.has_pace:
+        if not self._state.course.is_known:
             return Shown(caption, timed)
-        return Shown(caption, self._lanes(nodes, "iterations", self._data.iterations_at), timed)
+        return Shown(
+            caption, self._lanes(nodes, "iterations", self._state.course.iterations_at), timed
+        )
 
     def _lanes(self, nodes: list[str], x: str, at: Callable[[float], float]) -> Lanes:
-        state, is_virtual = self._state, self._state.history.is_virtual
-        zero_s = 0.0 if is_virtual else state.walls[0].timestamp()
-        lives = {node: times.lives for node, times in state.timings.nodes.items()}
-        end_s = max((to_s - zero_s for own in lives.values() for _, to_s in own), default=0.0)
-        end_s = end_s if is_virtual else self._summary.wall_s
+        state, end_s = self._state, self._summary.end_s
+        lives = {node: united(state.presence.spans(node, *_RUNNING)) for node in nodes}
         return Lanes(
             x=x,
             end=at(end_s),
             lives={
-                node: [
-                    (at(from_s - zero_s), at(to_s - zero_s)) for from_s, to_s in lives.get(node, ())
-                ]
-                for node in nodes
+                node: [(at(max(0, from_s)), at(min(to_s, end_s))) for from_s, to_s in spans]
+                for node, spans in lives.items()
             },
             faults=[
                 (node, one.fault, (at(one.from_s), at(end_s if one.to_s is None else one.to_s)))

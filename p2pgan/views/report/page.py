@@ -27,7 +27,6 @@ from p2pgan.record.problems import nears_images, outcome_lines
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.record.scores import FORGOTTEN, plus_minus
 from p2pgan.record.traffic import kinds_table
-from p2pgan.record.verdict import status_and_title
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.wording import bytes_text, count_text, duration_text, figure_text, like
 from p2pgan.views.algorithms import in_words, setup_of, stored_tables
@@ -105,9 +104,17 @@ def tiles(summary: RunSummary, result: Mapping[str, Any]) -> list[Tile]:
     of_all = Metric("fid_all", "FID (all)", "lower")
     metrics = shown_metrics(summary.scorer, summary.metrics) | {"fid_all": of_all}
     for name, score in summary.scores.items():
+        if not score["samples"]:  # stand-ins for networks make no images
+            if name == "fid":
+                notes = ["from the mean of all optima"]
+                headlines.append(
+                    Tile(name="Distance", value=figure_text(score["mean"]), notes=notes)
+                )
+            continue
         if name not in metrics or (summary.verdict.lacks_tests and name != "fid_all"):
             continue
         notes = [metrics[name].better, *([f"scorer: {summary.scorer}"] if summary.scorer else [])]
+        notes.append(count_text(int(score["samples"]), "sample"))
         if math.isnan(score["mean"]):
             notes.append(_diverged_note(summary))
         if score["std"] > 0:
@@ -130,7 +137,7 @@ def tiles(summary: RunSummary, result: Mapping[str, Any]) -> list[Tile]:
         notes = notes if "d" in networks_of(summary.scorer) else ["0: all are equal"]
         headlines.append(Tile(name="Consensus distance", value=figure_text(g), notes=notes))
     if summary.payload_bytes:
-        notes = [f"{bytes_text(summary.payload_bytes / max(1, len(summary.workers)))} per node"]
+        notes = [summary.traffic.partition(" sent")[2].lstrip(", ")]
         notes.append(f"{summary.sent:,} vectors sent, {summary.dropped:,} dropped")
         if others := summary.payload_bytes - summary.bytes_sent:
             notes.append(f"images, feedback and keys: {bytes_text(others)}")
@@ -184,7 +191,8 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         name=summary.run or Path(str(log)).resolve().name,
         now=now,
         summary=summary,
-        title=status_and_title(summary.verdict.standing, outcome)[1],
+        title=summary.title,
+        has_pace=state.course.is_known,
         leads=[
             progress_text(summary),
             *(outcome_lines(summary.outcome) if summary.outcome else ()),
@@ -194,7 +202,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
             replace(one, what=sharing.text(one.what), remedy=sharing.text(one.remedy))
             for one in summary.advice
         ],
-        titles=titles_of(summary.scorer) | {"fid": main.title},
+        titles=titles_of(summary.scorer) | {"fid": summary.curves.metric or main.title},
         facts=in_words(shared_settings(summary.settings)) | setup_of(log, state.history),
         sites=site_names(log).values(),
         tiles=tiles(summary, result_of(log)),
@@ -215,12 +223,14 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
 def _again(log: Log, tables: Mapping[str, Any]) -> str | None:
     """Returns the command that repeats the run, or `None` for a single log.
 
-    It names no folder above the run but the usual one.
+    It names no folder above the run but the usual one, and that of its comparison.
     """
     if not isinstance(log, RunDirectory):
         return None
     place = log.path.resolve()
-    path = f"runs/{place.name}" if place.parent.name == "runs" else place.name
+    top = place.parents[1] if (place.parent.parent / "compare.toml").is_file() else place
+    top = top.parent if top.parent.name == "runs" else top
+    path = place.relative_to(top.parent).as_posix()
     if tables.get(RUN_TABLE, {}).get("clock") == "virtual":
         return f"p2pgan simulate --replay {shell_word(path)}"
     command = "simulate" if is_there(log.events) else "up"

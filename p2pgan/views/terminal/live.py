@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from p2pgan.record import schema
+from p2pgan.record.presence import ENDED, Presence
 from p2pgan.record.schema import Record
 from p2pgan.text.wording import count_text
 from p2pgan.views.site_names import Names, renamed
@@ -23,7 +24,6 @@ from p2pgan.views.terminal.sentences import (
     words,
 )
 from p2pgan.views.terminal.tail import fields_of
-from p2pgan.views.troubles import Liveness
 
 PROGRESS_S: Final = 5.0
 """The minimum interval between progress lines of one kind and node."""
@@ -39,7 +39,9 @@ ABOUT_PEERS: Final = frozenset(
 )
 """Record kinds that every neighbor of a node writes about it."""
 
-ABOUT_ITSELF: Final = frozenset({"node_started", "node_stopped", "node_degraded", "fault_injected"})
+ABOUT_ITSELF: Final = frozenset(
+    {"node_started", "node_stopped", "node_degraded", "state_changed", "fault_injected"}
+)
 
 
 class Narrator:
@@ -50,13 +52,18 @@ class Narrator:
     """
 
     def __init__(self) -> None:
-        self._standing = Liveness()
+        self._presence = Presence()
         self._told: dict[str, set[str]] = {}
         """The reports shown about each node since it was last healthy."""
         self._broken: set[str] = set()
         """Doubted nodes that have lost a connection."""
+        self._silent: set[str] = set()
+        """Doubted nodes that a neighbor has timed out."""
         self._explained: set[str] = set()
         """Nodes whose silence has already been explained."""
+        self._writes_on: set[str] = set()
+        """Doubted nodes that have written since."""
+        self._met: set[str] = set()
         self._overlay = ""
 
     def explain(self, node: str) -> None:
@@ -66,32 +73,38 @@ class Narrator:
         """
         self._explained.add(node)
 
+    def is_doubted(self, node: str) -> bool:
+        return node in self._presence.doubts
+
     def has_died(self, node: str) -> bool:
-        own, is_dead = self._standing.own_status(node), self._standing.status(node) == "dead"
-        return own == "dead" or (is_dead and own is not None and node in self._broken)
+        is_lost = node in self._broken and node in self._silent and node not in self._writes_on
+        return self._presence.state(node) == "dead" or (is_lost and node in self._presence.ends)
 
     def retell(self, record: Record) -> Record | None:
         """Returns the record, its restatement as a `StatusChange`, or `None` if it is redundant."""
+        if self.is_doubted(record.node) and record.kind != "fault_injected":
+            self._writes_on.add(record.node)
+            self._presence.has_written(record.node)
         if record.kind in ABOUT_PEERS:
             return self._of_peer(record, fields_of(record)["peer"])
         if record.kind in ABOUT_ITSELF and record.node:
             return self._of_itself(record)
-        if record.node in self._standing.doubts:
-            self._standing.add(record)
         if record.kind == "overlay_changed":  # every member logs it
             before, self._overlay = self._overlay, text_of(record)
             return None if before == self._overlay else record
         return record
 
     def _of_itself(self, record: Record) -> Record | None:
-        node, before = record.node, self._standing.own_status(record.node)
-        self._standing.add(record)
+        node, presence = record.node, self._presence
+        before = presence.state(node) if node in presence.ends else None
+        has_stopped = before in ("stopped", "finished")
+        presence.add(node, record.body, 0.0)
         predicate = text_of(record)
         match record.body:
             case schema.NodeStarted():
                 is_told = node in self._explained or "died" in self._told.get(node, ())
                 if before is not None:
-                    again = "restarted" if is_told or before == "stopped" else "died and restarted"
+                    again = "restarted" if is_told or has_stopped else "died and restarted"
                     predicate = predicate.replace("started", again)
                 self._forget(node)
                 self._explained.discard(node)
@@ -99,7 +112,7 @@ class Narrator:
                 return None
             case schema.NodeStopped():
                 self.explain(node)
-            case schema.FaultInjected() if before == "stopped":
+            case schema.FaultInjected() if has_stopped:
                 return None
             case schema.FaultInjected(fault="crash", detail="ends"):
                 return None  # its start follows
@@ -112,18 +125,20 @@ class Narrator:
         return _turn(record, node, predicate, weigh(record))
 
     def _of_peer(self, record: Record, peer: str) -> Record | None:
-        standing, before = self._standing, self._standing.status(peer)
-        standing.add(record)
-        status = standing.status(peer)
+        presence, before = self._presence, self._presence.state(peer)
+        presence.add(record.node, record.body, 0.0)
+        status = presence.state(peer)
         if peer in self._explained:
             return None
         if status in ("suspect", "dead"):
             return self._doubted(record, peer)
-        if (reported := self._forget(peer)) and status != "stopped":
+        if (reported := self._forget(peer)) and status not in ENDED:
             is_wrong = "died" in reported
             told = "answered again, alive after all" if is_wrong else "answered again"
             return _turn(record, peer, told, "news")
-        if standing.own_status(peer) is None and status != before:
+        is_new = record.kind == "peer_joined" and peer not in self._met
+        self._met.add(peer)
+        if peer not in presence.ends and (is_new or status != before):
             return _turn(record, peer, _predicate(record, peer), weigh(record))
         return None
 
@@ -137,7 +152,10 @@ class Narrator:
         reported = self._told.setdefault(peer, set())
         if reason == "disconnected":
             self._broken.add(peer)
+            if peer not in self._silent:  # an old doubt must not hide a death
+                self._writes_on.discard(peer)
         if reason == "silent":
+            self._silent.add(peer)
             predicate = self._verdict(peer)
         elif not reported and (reason == "disconnected" or record.kind == "peer_suspected"):
             predicate = LOSSES.get(reason, "stopped answering")
@@ -151,14 +169,16 @@ class Narrator:
     def _verdict(self, node: str) -> str:
         if self.has_died(node):
             return "died"
-        if self._standing.own_status(node) is None:
+        if node not in self._presence.ends:
             return "died or got cut off"
-        if self._standing.status(node) == "dead":
+        if node not in self._writes_on:
             return "fell silent: dead, frozen or very slow"
         return "got cut off, but kept running"
 
     def _forget(self, node: str) -> set[str]:
         self._broken.discard(node)
+        self._silent.discard(node)
+        self._writes_on.discard(node)
         return self._told.pop(node, set())
 
 

@@ -42,7 +42,7 @@ from p2pgan.text.escaping import printable
 from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
 from p2pgan.views.algorithms import in_words
 from p2pgan.views.diagnosis.diagnosis import apart_findings
-from p2pgan.views.diagnosis.findings import Diagnosis
+from p2pgan.views.diagnosis.findings import NAMED_MAX, Diagnosis
 from p2pgan.views.site_names import site_names
 from p2pgan.views.summary import NodeSummary, RunState, RunSummary
 from p2pgan.views.terminal.tables import quality_lines, table
@@ -229,6 +229,8 @@ class Column(NamedTuple):
     of_traffic: bool = False
 
     def of(self, node: NodeSummary) -> float | None:
+        if node.source != "log" and self.field not in ("rounds", "iterations", "sent", "received"):
+            return None
         value: float | None = getattr(node.traffic if self.of_traffic else node, self.field)
         return value
 
@@ -283,8 +285,10 @@ def progress_text(summary: RunSummary) -> str:
     nodes = summary.workers
     trained = sum(node.iterations > 0 for node in nodes)
     part = "" if trained in (0, len(nodes)) else f" ({trained} trained)"
-    if unlogged := {node.node for node in nodes}.intersection(summary.diagnosis.unlogged):
-        part = f" ({len(unlogged)} without a log)"
+    if unlogged := sum(node.source == "peers" for node in nodes):
+        part = f" ({unlogged} without a log)"
+    elif told := sum(node.source == "account" for node in nodes):
+        part = f" ({told} by their own account)"
     part += " and a coordinator" if len(nodes) < len(summary.nodes) else ""
     rounds = "up to " if summary.is_timed else f"{count_text(summary.rounds, 'round')}, "
     work = f"{rounds}{count_text(summary.iterations, 'iteration')}"
@@ -295,12 +299,17 @@ def progress_text(summary: RunSummary) -> str:
 def _head(summary: RunSummary) -> Iterator[str]:
     run = f"run {summary.run}: " if summary.run else ""
     yield printable(f"{run}{_settings(summary.settings) or 'nothing on record'}")
+    if summary.edition:
+        yield f"edition {printable(summary.edition)}"
     yield progress_text(summary)
 
 
 def _outages(outages: Sequence[Outage], most: int | None) -> Iterator[str]:
     for number, outage in enumerate(shown := outages[:most]):
         yield from _labeled("" if number else "simulated", str(outage))
+        if outage.nodes[NAMED_MAX + 1 :]:
+            names = ", ".join(map(printable, outage.nodes))
+            yield from _labeled("", "(`--nodes` lists them)" if most else f"({names})")
     if more := len(outages) - len(shown):
         yield from _labeled("", f"and {more:,} more, which `--nodes` lists")
 
@@ -335,14 +344,10 @@ def _settings(settings: Mapping[str, Any]) -> str:
 
 def _standing(nodes: Sequence[NodeSummary]) -> str:
     """Returns how the nodes ended: `finished`, or `3 finished, 1 died`."""
-    # The end of a node without a log is unknown.
-    logged = [node for node in nodes if node.stopped or node.rounds]
-    ends = Counter(node.ending for node in logged)
-    if len(ends) < 2 and len(logged) == len(nodes):
+    ends = Counter(node.ending for node in nodes)
+    if len(ends) < 2:
         return printable("".join(ends)) or "nothing on record"
-    return printable(
-        ", ".join(f"{count} {end}" for end, count in ends.most_common()) or "no end yet"
-    )
+    return printable(", ".join(f"{count} {end}" for end, count in ends.most_common()))
 
 
 def _scores(summary: RunSummary) -> Iterator[str]:
@@ -424,7 +429,13 @@ def _ends(
 
 def _traffic(summary: RunSummary) -> Iterator[str]:
     if summary.payload_bytes:
-        yield f"{'traffic':<10}{traffic_text(summary.payload_bytes, len(summary.workers))}"
+        yield f"{'traffic':<10}{printable(summary.traffic)}"
+    own = [node for node in summary.nodes if node.source == "log"]
+    if len(own) == 1 and any(node.source == "account" for node in summary.nodes):
+        sent_bytes = summary.bytes_sent + sum(
+            one.payload_bytes for one in summary.unrecorded.values()
+        )
+        yield f"{'':<10}{bytes_text(sent_bytes)} by {names_text([own[0].node])}, whose log follows"
 
 
 def _vectors(summary: RunSummary, reasons: Mapping[str, str]) -> Iterator[str]:
@@ -491,9 +502,8 @@ def _others(summary: RunSummary) -> Iterator[str]:
 
 
 def _logged(summary: RunSummary) -> list[NodeSummary]:
-    """Returns the nodes with a log, since the counts of the others are unknown rather than 0."""
-    unlogged = set(summary.diagnosis.unlogged)
-    return [node for node in summary.nodes if node.node not in unlogged or node.stopped]
+    """Returns the nodes with a log or an account. The counts of the others are unknown, not 0."""
+    return [node for node in summary.nodes if node.source != "peers"]
 
 
 def _nodes(summary: RunSummary, *, every_node: bool) -> str:
@@ -520,7 +530,7 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
         [
             sites.get(node.node, node.node),
             *(_cell(column.of(node)) for column in columns),
-            node.ending if node.stopped else "-",
+            node.ending,
         ]
         for node in nodes
     ]

@@ -14,7 +14,7 @@ from p2pgan.record.problems import disagreement_text, outcome_lines
 from p2pgan.record.schema import Record, RunOutcome
 from p2pgan.record.scores import FORGOTTEN
 from p2pgan.text.escaping import printable
-from p2pgan.text.wording import bytes_text, count_text, names_text, number_text
+from p2pgan.text.wording import bytes_text, count_text, duration_text, names_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.views.terminal.tail import fields_of, head_of, plain
 
@@ -25,7 +25,7 @@ DETAILS: Final = frozenset(
     {
         *("vector_sent", "vector_received", "vector_mixed", "vector_judged", "vector_dropped"),
         *("vector_returned", "traffic", "consensus", "quality", "recognition"),
-        *("samples_saved", "run_started"),
+        *("samples_saved", "run_started", "account"),
     }
 )
 VECTORS: Final = frozenset(kind for kind in DETAILS if kind.startswith("vector_"))
@@ -142,7 +142,7 @@ def words(kind: str, fields: Mapping[str, Any]) -> str:
         text = way_in_words(schema.LinkChanged(**fields))
     elif "peer" in fields:
         text = _of_peer(kind, node_name(fields["peer"]), fields)
-    elif kind.startswith("node_"):
+    elif kind.startswith(("node_", "state_")):
         text = _of_node(kind, fields)
     else:
         text = _of_work(kind, fields)
@@ -286,6 +286,12 @@ def _of_node(kind: str, fields: Mapping[str, Any]) -> str:
             if end := ENDS.get(fields["reason"]):
                 return end.format(f"after {iterations}")
             return f"stopped after {iterations}: {printable(fields['reason'])}"
+        case "state_changed" if "slept_s" in fields:
+            return f"woke up after {duration_text(fields['slept_s'])}"
+        case "state_changed":
+            return {"waiting": "waited for the others", "up": "went on"}.get(
+                fields["state"], "paused"
+            )
         case "node_degraded" if fields["is_degraded"]:
             return "got stuck in training"
         case "node_degraded":
@@ -302,6 +308,8 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             return f"the run begins: {printable(str(fields['config'].get('algorithm', '-')))}"
         case "round_finished" | "scores" | "evaluated":
             return _of_round(kind, fields)
+        case "account":
+            return f"{node_name(fields['site'])} says that it is in round {fields['round'] + 1:,}"
         case "statistics_shared":
             return f"FID is now also measured against the test images of {fields['nodes']} nodes"
         case "sum_failed":

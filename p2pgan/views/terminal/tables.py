@@ -215,7 +215,7 @@ def _matrix_text(counted: VectorTally, what: What) -> str:
     nodes = counted.nodes()
     rows = [
         [node, *(_cell(value, what) for value in row)]
-        for node, row in zip(nodes, matrix_of(counted, what, nodes).tolist(), strict=True)
+        for node, row in zip(nodes, matrix_of(counted.edges(), what, nodes).tolist(), strict=True)
     ]
     return table(["from \\ to", *nodes], rows)
 
@@ -235,7 +235,7 @@ def _shaded_text(counted: VectorTally, what: What) -> str:
     nothing = None if what == "staleness" else 0.0
     rows = [
         [None if value != value or value == nothing else value for value in row]
-        for row in matrix_of(counted, what, nodes).tolist()
+        for row in matrix_of(counted.edges(), what, nodes).tolist()
     ]
     known = [value for row in rows for value in row if value is not None]
     are_digits = all(value in range(10) for value in known)

@@ -7,7 +7,8 @@ records. Shape letters: N nodes.
 import re
 import sys
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from copy import copy
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
@@ -269,11 +270,29 @@ class VectorTally:
                 edge.on_way += 1
         return sorted(self._edges.values(), key=lambda e: (natural(e.sender), natural(e.receiver)))
 
-    def node_traffic(self) -> list[NodeTraffic]:
+    def edges_with(self, accounts: Collection[schema.Account]) -> list[Edge]:
+        """Returns `edges`, with what nodes without a log have told of their ends of them."""
+        edges = {(edge.sender, edge.receiver): copy(edge) for edge in self.edges()}
+        for account in accounts:
+            for peer, (sent, bytes_sent, received, bytes_received) in account.links.items():
+                out, back = (
+                    edges.setdefault((one, other), Edge(sender=one, receiver=other))
+                    for one, other in ((account.site, peer), (peer, account.site))
+                )
+                # The other end may have logged more since the account.
+                out.sent = max(sent, out.received)
+                out.bytes_sent = max(bytes_sent, out.bytes_received)
+                back.received, back.bytes_received = received, bytes_received
+        return sorted(edges.values(), key=lambda e: (natural(e.sender), natural(e.receiver)))
+
+    def node_traffic(self, accounts: Collection[schema.Account] = ()) -> list[NodeTraffic]:
         """Returns each node's totals of sent and received transfers, sorted by node id."""
-        rows = {node: NodeTraffic(node=node) for node in self.nodes()}
+        told = {node for one in accounts for node in (one.site, *one.links)}
+        rows = {
+            node: NodeTraffic(node=node) for node in sorted({*self.nodes(), *told}, key=natural)
+        }
         partners: dict[str, set[str]] = {node: set() for node in rows}
-        for edge in self._edges.values():
+        for edge in self.edges_with(accounts) if accounts else self._edges.values():
             sender, receiver = rows[edge.sender], rows[edge.receiver]
             sender.sent += edge.sent
             sender.arrived += edge.received
@@ -343,7 +362,7 @@ def tally(log: Log, nets: Nets | None = None, rounds: range | None = None) -> Ve
     return counted
 
 
-def matrix_of(counted: VectorTally, what: What, nodes: Sequence[str]) -> npt.NDArray[np.float64]:
+def matrix_of(edges: Iterable[Edge], what: What, nodes: Sequence[str]) -> npt.NDArray[np.float64]:
     """Returns a statistic of the transfers, with a row for each sender and a column for each
     receiver among `nodes`. Staleness is NaN where nothing was mixed."""
     import numpy as np
@@ -351,7 +370,7 @@ def matrix_of(counted: VectorTally, what: What, nodes: Sequence[str]) -> npt.NDA
     place = {node: index for index, node in enumerate(nodes)}
     nothing = np.nan if what == "staleness" else 0.0
     values_NN = np.full((len(nodes), len(nodes)), nothing)
-    for edge in counted.edges():
+    for edge in edges:
         if (value := getattr(edge, _FIELDS.get(what, what))) is not None:
             values_NN[place[edge.sender], place[edge.receiver]] = value
     return values_NN

@@ -94,17 +94,19 @@ class DistanceModel:
         self._nodes: dict[str, None] = {}
         self._liars: set[str] = set()
         self._seen: dict[int, _Seen] = {}
-        self._last_round = 0
+        self._last_round, self._is_ending = 0, False
 
     def add(self, record: Record) -> None:
         self._remix.add(record)
         match record.body:
             case schema.RoundFinished(round=round_):
-                self._nodes[record.node] = None
+                self._nodes[record.node], self._is_ending = None, False
                 self._last_round = max(self._last_round, round_)
             case schema.FaultInjected(fault="attack"):
                 self._liars.add(record.node)
-            case schema.Consensus() as body if body.round in self._window:
+            case schema.Averaged() | schema.Agreed():
+                self._is_ending = True
+            case schema.Consensus() as body if not self._is_ending and body.round in self._window:
                 # A last step measures the last round again, or later ones. Both are ignored.
                 if body.round <= self._last_round and body.round not in self._seen:
                     self._seen[body.round] = _Seen(body, self._distance())
@@ -163,7 +165,7 @@ class DistanceModel:
 LEAST_SHARE: Final = 1e-6
 """The smallest remaining share of a difference that gives a gap; less is rounding noise."""
 
-TOLD: Final = (*FOLLOWED, schema.Consensus, schema.FaultInjected)
+TOLD: Final = (*FOLLOWED, schema.Consensus, schema.FaultInjected, schema.Averaged, schema.Agreed)
 """The record types that concern mixing."""
 
 GROUPS: Final = {name: traits.groups for name, traits in LOG_TRAITS.items() if not traits.unmixed}
@@ -527,7 +529,10 @@ def _parts(mixing: Mixing) -> Iterator[str]:
 
 def mixing_facts(mixing: Mixing) -> Iterator[str]:
     """Yields a line on the spectral gap, on the reach, and on the nodes' influence."""
+    rounds = count_text(mixing.gap_rounds, "round").removeprefix("1 ")
+    is_partial = mixing.gap_rounds <= mixing.last_round - mixing.first_round
     yield f"spectral gap: {number_text(mixing.gap)} a round (0: never equal, 1: at once)"
+    yield f"  by the first {rounds} only" if is_partial else f"  by all {rounds}"
     if mixing.overlay_gap is not None:
         yield f"  {number_text(mixing.overlay_gap)} {_IDEALLY}"
     if (median := mixing.median_reach) is not None:

@@ -229,7 +229,7 @@ def test_a_coordinator_that_logs_no_stop_has_finished_with_its_workers(run):
     begin(run, "", algorithm="fl-gan")
     run.write("a", schema.PeerJoined(peer="coordinator"), 1)
     stop(run, "ab", 2)
-    assert (look(run).troubles, look(run).finished) == ({}, ["a", "b", "coordinator"])
+    assert (look(run).troubles, look(run).standing) == ({}, "finished")
 
 
 def test_a_node_that_was_stopped_is_named_and_does_not_hold_the_progress_back(run):
@@ -247,4 +247,4 @@ def test_a_node_that_was_stopped_is_named_and_does_not_hold_the_progress_back(ru
     list(watched.look())
     seen = glance(watched, None)
     assert (seen.title, seen.iterations, seen.share) == ("Finished", 90, 1)
-    assert (seen.troubles, seen.finished) == ({"stopped": ["c"]}, ["a", "b"])
+    assert seen.troubles == {"stopped": ["c"]}

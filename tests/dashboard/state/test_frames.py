@@ -10,6 +10,7 @@ from p2pgan.dashboard.cards.nodes import matrix_of, node_of
 from p2pgan.dashboard.state.frames import FLIGHTS_MAX, Frame, curves, flights, points
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import Playback, WatchedRun
+from p2pgan.record.presence import STATES
 from p2pgan.record.schema import (
     Consensus,
     FaultInjected,
@@ -27,7 +28,6 @@ from p2pgan.record.schema import (
 )
 from p2pgan.types import COORDINATOR
 from p2pgan.views.report.page import report
-from p2pgan.views.troubles import STATUSES
 from tests.views.moves import figures_of
 
 
@@ -130,7 +130,7 @@ def test_the_differences_lead_from_one_moment_to_the_other(timeline):
         for name, values in plain(after).items():
             got = [missing.get(name, np.nan) if v is None else v for v in shown[name]]
             if name == "status":
-                got = [STATUSES.index(v) if isinstance(v, str) else v for v in got]
+                got = [STATES.index(v) if isinstance(v, str) else v for v in got]
             np.testing.assert_equal(got, values)
 
 

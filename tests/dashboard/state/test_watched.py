@@ -43,7 +43,7 @@ def test_the_state_has_what_the_log_says(run):
     state = watched(run).state(None)
     assert state["settings"] == {"algorithm": "gossip", "overlay": "two", "clock": "lockstep"}
     assert state["nodes"]["ids"] == ["a", "b", "c"]
-    assert state["nodes"]["status"] == ["up", "waiting", "waiting"]
+    assert state["nodes"]["status"] == ["up", "unknown", "unknown"]
     assert state["edges"] == [[0, 1], [0, 2]]
     assert state["at_s"] == state["end_s"] == pytest.approx(2)
     assert [news.text for news in state["news"]] == ["node a started"]
@@ -64,7 +64,7 @@ def test_a_growing_log_is_followed(run):
     assert found.timeline.count == 1
     run.write("a", NodeStarted(), 1)
     read(found)
-    assert found.state(None)["nodes"]["status"] == ["up", "waiting"]
+    assert found.state(None)["nodes"]["status"] == ["up", "unknown"]
 
 
 def test_the_logs_of_daemons_are_one(run, say):
@@ -267,7 +267,7 @@ def test_after_the_past_comes_the_present(run, started):
     look(started)
     frame = player.frame(1002)
     assert frame is not None
-    assert frame["nodes"] == {"0": {"status": "stopped"}}
+    assert frame["nodes"] == {"0": {"status": "finished"}}
 
 
 def test_who_comes_back_is_sent_what_it_has_missed(run, started):

@@ -43,7 +43,7 @@ def test_the_overlay_is_mended_around_who_dies(ring):
     assert ring.neighbors("D") == {"B", "E"}
     for node in ("A", "B", "D", "E"):
         assert ring.members[node].kinds("overlay_changed")[-1] == {"nodes": 4, "edges": 4}
-    assert ("B", {"peer": "C", "reason": "silent"}) in ring.logged("peer_lost")
+    assert ("A", {"peer": "C", "reason": "silent"}) in ring.logged("peer_lost")
 
 
 def test_who_leaves_is_missed_at_once_and_nobody_suspects_it(ring):

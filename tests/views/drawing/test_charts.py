@@ -28,7 +28,7 @@ def test_a_curve_without_values_does_not_lend_its_name_to_the_next():
 def test_levels_moments_and_faults_are_in_view_and_named():
     marks = {"levels": {"real": 9}, "moments": {"diverged": 60}, "faults": [(1, 2), (3, 4)]}
     axes = drawn(Chart("iterations", "FID", [line(300, 100)], log=True, **marks))
-    assert keys(axes) == ["real", "diverged", "simulated faults"]
+    assert keys(axes) == ["real", "diverged", "faults"]
     assert (axes.get_yscale(), len(axes.patches)) == ("log", 2)
     assert axes.get_ylim()[0] < 9 < 60 < axes.get_xlim()[1]
 

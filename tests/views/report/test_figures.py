@@ -9,7 +9,7 @@ import pytest
 from p2pgan.data.sheets import png_sheet
 from p2pgan.overlay.generate import generate
 from p2pgan.record import schema
-from p2pgan.record.schema import RoundFinished, SamplesSaved
+from p2pgan.record.schema import SamplesSaved
 from p2pgan.views.drawing.overlay_map import CROWD_SHOWN, SIDE, nodes_map
 from p2pgan.views.report.figures import LANES_MAX, ReportData
 from p2pgan.views.summary import summarise
@@ -48,12 +48,13 @@ def test_the_state_of_each_node(figures):
     lines = [*UP, *((node, schema.NodeStarted()) for node in "cd"), end("a"), end("b", "crash")]
     sent = schema.VectorSent(peer="e", round=1, nets=["G"], exchange="d.1", bytes=1)
     states = figures(*lines, end("c", "interrupted"), ("d", sent)).states
-    assert [*states.values()] == ["finished", "dead", "interrupted", "running", "no records"]
+    assert [*states.values()] == ["finished", "dead", "stopped", "up", "unknown"]
 
 
 def test_a_coordinator_needs_no_stop_and_has_its_star(figures):
     hub = "coordinator", schema.RoundFinished(round=1, iterations=20)
-    shown = figures(*UP, hub, end("a"), end("b")).overlay().drawing
+    begun = "", schema.RunStarted(config={"algorithm": "md-gan"}, versions={})
+    shown = figures(begun, *UP, hub, end("a"), end("b")).overlay().drawing
     assert (shown.nodes[0].id, shown.nodes[0].state) == ("coordinator", "finished")
     assert shown.links == [(0, 1), (0, 2)]
 
@@ -86,7 +87,8 @@ def test_simulated_faults_are_in_the_lanes_and_behind_the_curves(figures):
         for turn in ("begins", "ends")
     ]
     scored = "a", schema.Scores(round=1, iterations=20, fid=9, samples=5)
-    found = figures(*UP, *cut, ("a", schema.PeerSuspected(peer="b")), scored)
+    trained = "a", schema.RoundFinished(round=1, iterations=20)
+    found = figures(*UP, *cut, ("a", schema.PeerSuspected(peer="b")), scored, trained)
     lanes = found.incidents().by_time
     assert lanes.faults == [("a", "cut", (2, 3)), ("b", "cut", (2, 3))]
     assert lanes.incidents == [("suspected", "b", 4)]
@@ -134,23 +136,6 @@ def data_of(tmp_path, write):
         return data
 
     return read
-
-
-def trained(nodes, rounds):
-    return [(n, RoundFinished(round=r, iterations=10 * r)) for r in rounds for n in nodes]
-
-
-def test_the_pace_is_the_mean_of_the_living_nodes_in_both_directions(data_of):
-    data = data_of([*trained("abc", [1]), *trained("ab", [2])])  # a second apart
-    data.dead = {"c"}
-    assert [data.iterations_at(at_s) for at_s in (1, 3, 4, 99)] == [10, 15, 20, 20]
-    assert data.time_at(15) == 3
-
-
-def test_a_coordinator_sets_the_pace(data_of):
-    assert (
-        data_of([*trained("a", [1, 2, 3]), *trained(["coordinator"], [1])]).iterations_at(9) == 10
-    )
 
 
 def saved(node, iterations, path="a.png"):

@@ -33,9 +33,9 @@ def test_the_summary_on_a_page(run):
     ).split("\n\n")
     assert head.splitlines() == [
         "run trial: gossip on digits (iid), seed 7",
-        "3 nodes, 2 rounds, 40 iterations in 33.0 s: 1 finished, 1 no end on record, 1 died",
+        "3 nodes, 2 rounds, 40 iterations in 33.0 s: 1 finished, 1 running, 1 out of reach",
     ]
-    assert warnings.splitlines()[0] == "warning: died and did not come back: `c`"
+    assert warnings.splitlines()[0] == "warning: out of reach, and without a record since: `c`"
     assert facts.splitlines()[0] == "verdict   Partly diverged"
     assert facts.splitlines()[3:] == [
         "FID       not finite (lower is better, 50 samples)",
@@ -51,12 +51,13 @@ def test_the_summary_on_a_page(run):
         "dropped   1",
         "              1 link is down",
         "in flight 1 when a log ends: `b→a`",
+        "missed    `c`: connections broke",
     ]
     assert [line.split() for line in nodes.splitlines()] == [
         ["node", "round", "FID", "MS", "loss_D", "loss_G", "sent", "received", "mixed", "end"],
         ["a", "2", "10.0", "2.00", "0.500", "0.500", "2", "0", "0", "finished"],
-        ["b", "2", "10.0", "2.00", "0.500", "0.500", "2", "2", "2", "-"],
-        ["c", "2", "–", "2.00", "0.500", "0.500", "1", "1", "0", "died"],
+        ["b", "2", "10.0", "2.00", "0.500", "0.500", "2", "2", "2", "running"],
+        ["c", "2", "–", "2.00", "0.500", "0.500", "1", "1", "0", "out", "of", "reach"],
     ]
 
 

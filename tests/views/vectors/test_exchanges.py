@@ -13,21 +13,22 @@ from p2pgan.views.vectors.exchanges import matrix_of, tally
 
 
 def test_the_matrix_counts_what_arrived(run):
-    matrix = matrix_of(tally(run), "count", tally(run).nodes())
+    matrix = matrix_of(tally(run).edges(), "count", tally(run).nodes())
     assert tally(run).nodes() == ["a", "b", "c"]
     npt.assert_array_equal(matrix, [[0, 2, 0], [0, 0, 1], [0, 0, 0]])
 
 
 def test_the_matrix_of_bytes(run):
     npt.assert_array_equal(
-        matrix_of(tally(run), "bytes", tally(run).nodes()), [[0, 200, 0], [0, 0, 100], [0, 0, 0]]
+        matrix_of(tally(run).edges(), "bytes", tally(run).nodes()),
+        [[0, 200, 0], [0, 0, 100], [0, 0, 0]],
     )
 
 
 def test_the_matrix_of_staleness_is_a_mean_over_what_was_mixed(run):
     nan = np.nan
     npt.assert_array_equal(
-        matrix_of(tally(run), "staleness", tally(run).nodes()),
+        matrix_of(tally(run).edges(), "staleness", tally(run).nodes()),
         [[nan, 1, nan], [nan, nan, nan], [nan, nan, nan]],
     )
 
@@ -108,7 +109,7 @@ def test_what_is_not_recorded_one_by_one_has_refusals_of_its_own(tmp_path, write
 def test_the_log_of_one_node_knows_its_own_side(tmp_path, lines, write):
     path = tmp_path / "events.jsonl"
     write(path, [line for line in lines if line[0] == "b"])
-    matrix = matrix_of(tally(path), "count", tally(path).nodes())
+    matrix = matrix_of(tally(path).edges(), "count", tally(path).nodes())
     assert tally(path).nodes() == ["a", "b", "c"]
     npt.assert_array_equal(matrix, [[0, 2, 0], [0, 0, 0], [0, 0, 0]])
 

@@ -223,6 +223,7 @@ def test_a_page_for_few_nodes():
         [
             "G: rounds 1 to 40 of 3 nodes",
             "spectral gap: 0.25 a round (0: never equal, 1: at once)",
+            "  by the first 32 rounds only",
             "  0.5 if all averaged with all their neighbors in every round",
             "reach: a node's training has reached all nodes after 4 rounds (median)",
             "  1 did not reach all nodes: `n0`",
