@@ -31,6 +31,7 @@ from p2pgan.node.work.fl_gan import (
     ModelWork,
     UpdateWork,
 )
+from p2pgan.node.work.gossip import Row
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.protocol.coordinator.settings import (
@@ -99,8 +100,8 @@ class _FlGan:
         work = (MaskedModelWork if self._config.secure else plain)(self.plan, self.place)
         return work.in_this_thread, work.snapshot()
 
-    def worker_work(self) -> NodeWork:
-        return (MaskedUpdateWork if self._config.secure else UpdateWork)(self.plan, self.place)
+    def worker_work(self, row: Row | None) -> NodeWork:
+        return (MaskedUpdateWork if self._config.secure else UpdateWork)(self.plan, self.place, row)
 
 
 class _MdGan:
@@ -156,7 +157,8 @@ class _MdGan:
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
         return partial(GeneratorWork, self._parties, self.place), {}
 
-    def worker_work(self) -> NodeWork:
+    def worker_work(self, row: Row | None) -> NodeWork:
+        del row
         return CriticWork(self._parties, self.place)
 
 
@@ -180,7 +182,8 @@ class _JointMdGan(_MdGan):
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
         return partial(md_gan.JointGeneratorWork, self._parties, self.place), {}
 
-    def worker_work(self) -> NodeWork:
+    def worker_work(self, row: Row | None) -> NodeWork:
+        del row
         return md_gan.JointCriticWork(self._parties, self.place)
 
 
@@ -199,14 +202,18 @@ def machine_inputs(plan: LoadedPlan, place: NodePlace, known: KnownMembers | Non
     return role(_system_of(plan, place), known)
 
 
-def work_of(plan: LoadedPlan, place: NodePlace) -> tuple[Callable[[], NodeWork], Snapshot]:
+def work_of(
+    plan: LoadedPlan, place: NodePlace, row: Row | None = None
+) -> tuple[Callable[[], NodeWork], Snapshot]:
     """Returns a factory for the object that runs a coordinator's or worker's jobs.
 
     The second result holds the weights that the node may send before it has run any job. It is
     empty except for an FL-GAN coordinator.
     """
     sides = _system_of(plan, place)
-    return sides.coordinator_work() if place.node == COORDINATOR else (sides.worker_work, {})
+    if place.node == COORDINATOR:
+        return sides.coordinator_work()
+    return partial(sides.worker_work, row), {}
 
 
 def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:

@@ -334,13 +334,13 @@ class Payloads:
         images = _restored(scales, pixels.view(torch.uint8)[:, : self.values])
         return torch.cat([images, labels], 1).flatten()
 
-    def batches(self, data: bytes, device: torch.device) -> tuple[Fakes, Fakes]:
-        """Decodes a message into the two generated batches that a discriminator receives.
+    def batches(self, messages: Sequence[bytes], device: torch.device) -> tuple[Fakes, Fakes]:
+        """Decodes the message of each of N discriminators into the two batches that it receives.
 
-        It trains on the first and gives feedback on the second. Each is `(1, B, C, H, W)`.
+        It trains on the first and gives feedback on the second. Each is `(N, B, C, H, W)`.
         """
-        learnt, judged = self.batch_values(data, device).chunk(2)
-        return self._fakes(learnt), self._fakes(judged)
+        values_N2V = self.batch_values(b"".join(messages), device).view(len(messages), 2, -1)
+        return self._fakes(values_N2V[:, 0]), self._fakes(values_N2V[:, 1])
 
     def feedback(self, opinion: Opinion) -> bytes:
         """Encodes a discriminator's gradient with respect to the images, after any logits.
@@ -376,13 +376,12 @@ class Payloads:
             )
         return dense(kept, positions, self.shape)
 
-    def _fakes(self, values: Tensor) -> Fakes:
-        images = values[: self.values].view(1, *self.shape)
+    def _fakes(self, values_NV: Tensor) -> Fakes:
+        images = values_NV[:, : self.values].contiguous().view(-1, *self.shape)
         if not self.classes:
-            return Fakes(images, torch.zeros(1, self.shape[0], dtype=torch.int64).to(images.device))
+            return Fakes(images, torch.zeros(images.shape[:2], dtype=torch.int64).to(images.device))
         # Clamp the labels: an unknown class would crash the worker with an index error.
-        labels = values[self.values :].long().clamp_(0, self.classes - 1)
-        return Fakes(images, labels[None])
+        return Fakes(images, values_NV[:, self.values :].long().clamp_(0, self.classes - 1))
 
 
 def _rounded(images: Tensor) -> tuple[Tensor, Tensor]:

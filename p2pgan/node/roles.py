@@ -93,7 +93,7 @@ def assemble(
         place: the node's identity and files.
         known: the members known at startup; `None` disables failure detection and joining.
         listen: changes the settings before the state machine is built, for example to record it.
-        row: a peer's place in a batch of simulated nodes that train together; with `None`, the peer
+        row: a node's place in a batch of simulated nodes that train together; with `None`, the node
             trains by itself.
     """
     settings, seal = machine_inputs(plan, overlay, place, known)
@@ -131,7 +131,7 @@ def _work_of(
     plan: Plan, place: NodePlace, row: Row | None
 ) -> tuple[Callable[[], NodeWork], Snapshot]:
     if plan.system.hubs:
-        return coordinated.work_of(_with_data(plan), place)
+        return coordinated.work_of(_with_data(plan), place, row)
     return lambda: CohortWork(plan, place, row or own_cohort(_with_data(plan), place.node)), {}
 
 

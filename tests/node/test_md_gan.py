@@ -141,7 +141,7 @@ def test_bytes_are_the_nearest_level_and_labels_exact(largest, classes):
     labels_KB = torch.tensor([[0, 256, 999], [255, 1, 300]]) * bool(classes)
     data = b"".join(map(layout.batch, images, labels_KB, strict=True))
     assert len(data) == layout.batches_bytes == 2 * (4 + 28 + 12 * bool(classes))
-    got = layout.batches(data, torch.device("cpu"))
+    got = layout.batches([data], torch.device("cpu"))
     assert torch.equal(torch.cat([fakes.labels_NB for fakes in got]), labels_KB)
     assert torch.equal(torch.cat([fakes.images for fakes in got]), layout.as_received(images))
     for batch, fakes in zip(images, got, strict=True):

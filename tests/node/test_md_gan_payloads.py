@@ -29,7 +29,7 @@ def test_batches_come_as_they_were_sent(classes):
     labels = torch.tensor([[1, 9, 0], [4, 4, 2]])
     data = layout.batch(images[1], labels[1]) + layout.batch(images[0], labels[0])
     assert len(data) == layout.batches_bytes == 2 * 4 * (12 + (3 if classes else 0))
-    learnt, judged = layout.batches(data, CPU)
+    learnt, judged = layout.batches([data], CPU)
     assert torch.equal(learnt.images[0], images[1])
     assert torch.equal(judged.images[0], images[0])
     if classes:
@@ -40,7 +40,7 @@ def test_batches_come_as_they_were_sent(classes):
 def test_a_class_that_there_is_not_does_not_end_the_worker():
     layout = Payloads(SHAPE, 10, 1.0)
     part = np.r_[np.zeros(12), [-3, 1e9, 5]].astype("<f4").tobytes()
-    learnt, _ = layout.batches(part + part, CPU)
+    learnt, _ = layout.batches([part + part], CPU)
     assert learnt.labels_NB.min() >= 0
     assert learnt.labels_NB.max() <= 9
 

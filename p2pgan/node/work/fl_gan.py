@@ -30,7 +30,7 @@ from p2pgan.node.saving import NodePlace, WorkState
 from p2pgan.node.updates import Update, UpdateWriter, applied, parameter_servers, push, read_update
 from p2pgan.node.vectors import VectorEncoder, of_updates, part
 from p2pgan.node.wire import NodeKeys
-from p2pgan.node.work.gossip import CohortWork, own_cohort, without_negative_moments
+from p2pgan.node.work.gossip import CohortWork, Row, own_cohort, without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import trained_values
@@ -52,8 +52,8 @@ def _told_images(plan: LoadedPlan, node: str) -> int:
 class UpdateWork(CohortWork):
     """An FL-GAN worker's computations: training the global model and encoding the update."""
 
-    def __init__(self, plan: LoadedPlan, place: NodePlace) -> None:
-        super().__init__(plan, place, own_cohort(plan, place.node))
+    def __init__(self, plan: LoadedPlan, place: NodePlace, row: Row | None = None) -> None:
+        super().__init__(plan, place, row or own_cohort(plan, place.node))
         self._shard = _told_images(plan, place.node)
         self._sends_deltas = plan.config.fl.send == "deltas"
         self._adopted: dict[Net, torch.Tensor] = {}
@@ -369,8 +369,8 @@ class MaskingGroup:
 class MaskedUpdateWork(UpdateWork):
     """An FL-GAN worker under secure aggregation, which masks its update so that it stays hidden."""
 
-    def __init__(self, plan: LoadedPlan, place: NodePlace) -> None:
-        super().__init__(plan, place)
+    def __init__(self, plan: LoadedPlan, place: NodePlace, row: Row | None = None) -> None:
+        super().__init__(plan, place, row)
         self._circle = MaskingGroup(plan, place.run)
         self._terms = self._circle.terms(0, b"")
         self._masked_round = 0

@@ -6,7 +6,7 @@ Source: thesis, section 5.2. Steps, draws and rules are shared with the simulato
 
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -219,25 +219,49 @@ class CriticWork(NodeWork):
         self._hold(arrival.slot, row, arrival.number if self._travels else 0)
 
     def criticise(self, arrival: Arrival) -> Criticised:
-        begun_s = time.monotonic()
+        return self.criticise_all([(self, arrival)])[0]
+
+    @property
+    def kind(self) -> Hashable:
+        """Is equal for the workers that `criticise_all` can take together."""
+        assert self._critics is not None, "batches without a discriminator"
+        if self._ledger is not None or type(self) is not CriticWork:
+            return self
+        return self._slot % len(self._parties.kinds), self._critics.player.steps
+
+    def criticise_all(self, orders: Sequence[tuple[CriticWork, Arrival]]) -> list[Criticised]:
+        """Plays an iteration of this worker and of others of its `kind`, in one computation."""
+        begun_s, parties, works = time.monotonic(), self._parties, [work for work, _ in orders]
         assert self._critics is not None, "batches without a discriminator"
         if self._ledger is not None:
             self._ledger.spend(1)
-        with _computing(self._parties):
-            learnt, judged = self._payloads.batches(arrival.data, self._device)
-            real = next(self._real)
-            together = self._parties.judge_together
+        with _computing(parties):
+            critics, real = self._critics, [next(work._real) for work in works]
+            if works[1:]:
+                rows_NE = torch.cat([work._row_1E for work in works])
+                critics = parties.critics(parties.network(self._slot), rows_NE)
+                critics.player.steps = self._critics.player.steps
+                images, labels = [one.images for one in real], [one.labels_NB for one in real]
+                real = [Batch(torch.cat(images), torch.cat(labels))]
+            learnt, judged = self._payloads.batches([one.data for _, one in orders], self._device)
+            points = map(torch.cat, zip(*(work._proportions for work in works), strict=True))
             done = criticise(
-                self._critics, real, learnt, judged, self._proportions, logits=together
+                critics, real[0], learnt, judged, points, logits=parties.judge_together
             )
-            losses = mean_losses(self._parties.game, done.steps, [done.judged])
-            (opinion,) = done.opinions
-            sent = opinion._replace(gradient=self._said("G", opinion.gradient))
-            feedback = self._payloads.feedback(sent)
+            losses = mean_losses(parties.game, done.steps, [done.judged])
+            if works[1:]:
+                critics.player.store()
+                for work, row_E in zip(works, rows_NE, strict=True):
+                    assert work._critics is not None
+                    work._row_1E[0] = row_E
+                    work._critics.player.steps = critics.player.steps
+            feedback = [*map(CriticWork._feedback, works, done.opinions, strict=True)]
+        each = zip(feedback, losses.g.tolist(), losses.d.tolist(), strict=True)
+        return [Criticised(*one, time.monotonic() - begun_s) for one in each]
+
+    def _feedback(self, opinion: Opinion) -> bytes:
         self._iterations += 1
-        return Criticised(
-            feedback, float(losses.g[0]), float(losses.d[0]), time.monotonic() - begun_s
-        )
+        return self._payloads.feedback(opinion._replace(gradient=self._said("G", opinion.gradient)))
 
     def pack(self) -> tuple[bytes, int]:
         """Serializes the discriminator for another worker, and returns it with Adam's step count.

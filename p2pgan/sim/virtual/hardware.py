@@ -109,15 +109,21 @@ def _number(text: str, notation: Notation, at: str) -> float:
     return float(value)
 
 
+Content = bytes | Callable[[], bytes]
+"""The bytes of a file, or a function that makes them."""
+
+
 class Disk:
     """The simulated disks of all nodes, which can be made full to test failing writes.
 
-    `store` is the function that really writes a file.
+    `store` is the function that really writes a file. Content that has yet to be made waits for
+    `flush`, since a node saves several times in the instant of its ending.
     """
 
     def __init__(self, store: Callable[[Path, bytes], None]) -> None:
         self._store = store
         self._full: Counter[str] = Counter()
+        self._waiting: dict[str, tuple[Path, Callable[[], bytes]]] = {}
 
     def fill(self, node: str) -> None:
         """Makes a node's simulated disk full, so that its writes fail until `free` is called."""
@@ -126,19 +132,32 @@ class Disk:
     def free(self, node: str) -> None:
         self._full[node] -= 1
 
-    def write(self, node: str, path: Path, data: bytes) -> None:
-        """Writes a file of a node.
+    def write(self, node: str, path: Path, data: Content) -> None:
+        """Writes a node's checkpoint.
 
         Raises:
             CheckpointError: if the node's disk is full. An existing file is left unchanged.
         """
         if self._full[node] > 0:
             raise CheckpointError(
-                message=f"cannot write {len(data)} bytes: the simulated disk is full",
+                message="cannot write: the simulated disk is full",
                 got="a full disk",
                 at=str(path),
             )
-        self._store(path, data)
+        if isinstance(data, bytes):
+            self._store(path, data)
+        else:
+            self._waiting[node] = path, data
+
+    @property
+    def is_dirty(self) -> bool:
+        return bool(self._waiting)
+
+    def flush(self, *nodes: str) -> None:
+        """Writes what waits for these nodes, or else for all."""
+        for node in self._waiting.keys() & (nodes or self._waiting):
+            path, content = self._waiting.pop(node)
+            self._store(path, content())
 
 
 KEY = "virtual.speeds"

@@ -1,26 +1,24 @@
 """Assembles the nodes of virtual time as daemons do, and decides what a restart resumes from."""
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import replace
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final
 
+from p2pgan.gan.checkpoint import Checkpoint, encode
 from p2pgan.gan.cohort import Trainees
+from p2pgan.gan.model import Model
 from p2pgan.node.machine_inputs import KnownMembers, Views, timing_of
-from p2pgan.node.roles import assemble
-from p2pgan.node.saving import NodePlace, Resumption
+from p2pgan.node.roles import assemble, whole_overlay
+from p2pgan.node.saving import NodePlace, Resumption, SealedState, positions
 from p2pgan.node.work.gossip import CohortWork, Row
-from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.plan import Plan
 from p2pgan.protocol.settings import NodeSettings, PeerSettings
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.seeds import stream
 from p2pgan.sim.virtual.connected import first_routes
-from p2pgan.sim.virtual.world import Role
-from p2pgan.types import COORDINATOR
-
-Write = Callable[[Path, bytes], None]
+from p2pgan.sim.virtual.world import Role, Write
 
 PORTS: Final = 65_535
 
@@ -34,16 +32,17 @@ def addresses_of(nodes: Iterable[str]) -> dict[str, str]:
 
 
 class CohortNodes:
-    """Builds the simulated nodes of a gossip run, whose networks are all in one batched trainer.
+    """Builds the simulated nodes of a run. Those that train whole GANs are rows of one `cohort`.
 
-    That trainer (`cohort`) outlives a node's crash. So a restart resets the node's weights, random
-    generators and optimizers to its checkpoint, or to their initial state if it has none.
+    The cohort outlives a node's crash. So a restart resets the node's weights, random generators
+    and optimizers to its checkpoint, or to their initial state if it has none. A worker always
+    begins anew.
     """
 
     def __init__(
         self,
         plan: Plan,
-        cohort: Trainees,
+        cohort: Trainees | None,
         directory: RunDirectory,
         run: str,
         *,
@@ -51,30 +50,48 @@ class CohortNodes:
     ) -> None:
         self._first_routes = first_routes(plan.nodes) if starts_connected else None
         self._plan, self._directory, self._run = plan, directory, run
-        self._rows = {node: Row(cohort, index) for index, node in enumerate(plan.nodes)}
-        self._members = _known_members(plan)
+        self._overlay = whole_overlay(plan)
+        self._rows = {node: Row(cohort, at) for at, node in enumerate(plan.nodes) if cohort}
+        self._members = None if plan.system.hubs else _known_members(plan)
         self._initial: dict[str, Resumption] = {}
 
     def role(self, node: str, boot: str, write: Write) -> Role:
         plan, path = self._plan, self._directory.checkpoint(node)
-        initial = self._initial.get(node)
-        saved = None if initial is None else Resumption.newest(path, plan.model)
-        place = NodePlace(
+        initial, saved = self._initial.get(node), None
+        if plan.system.is_owner(node) and (initial or node not in self._rows):
+            saved = Resumption.newest(path, plan.model)
+        place = _Place(
             node=node,
             run=self._run,
             checkpoint=path,
             boot=boot,
             resumption=saved or initial,
             random=stream(plan.config.seed, node, "masks").bytes,  # repeatable, and no secret
-            write=write,
+            write_soon=write,
+            has_copies=node in self._rows,
         )
         simulated = partial(_simulated, self._first_routes if initial is None else None)
-        parts = assemble(plan, plan.overlay, place, self._members, simulated, row=self._rows[node])
+        row = self._rows.get(node)
+        parts = assemble(plan, self._overlay, place, self._members, simulated, row=row)
         role = Role.of(replace(parts, restored=saved))
-        if initial is None:
-            assert isinstance(role.work, CohortWork)
-            self._initial[node] = Resumption.of(path, role.work.checkpoint(role.seal(b"")))
+        if initial is None and isinstance(role.work, CohortWork):
+            state = role.seal(b"") or SealedState(machine=b"", draws=positions([])).encode()
+            self._initial[node] = Resumption.of(path, role.work.checkpoint(state))
         return role
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Place(NodePlace):
+    """A place on a simulated disk, which encodes only the checkpoints that it must write."""
+
+    write_soon: Write
+    has_copies: bool
+    """Whether the node's checkpoints keep their values while it trains on."""
+
+    def save(self, checkpoint: Checkpoint, model: Model) -> Path:
+        content = partial(encode, checkpoint, model)
+        self.write_soon(self.checkpoint, content if self.has_copies else content())
+        return self.checkpoint
 
 
 def _known_members(plan: Plan) -> KnownMembers | None:
@@ -88,7 +105,8 @@ def _known_members(plan: Plan) -> KnownMembers | None:
 
 def _simulated(routes: Mapping[str, bytes] | None, settings: NodeSettings) -> NodeSettings:
     """Turns off a node's own scoring, which the simulator does for it, and timed checkpoints."""
-    assert isinstance(settings, PeerSettings)
+    if not isinstance(settings, PeerSettings):
+        return settings
     return replace(
         settings,
         is_scored=lambda round_: False,
@@ -96,23 +114,3 @@ def _simulated(routes: Mapping[str, bytes] | None, settings: NodeSettings) -> No
         checkpoint_s=0.0,
         first_routes=routes,
     )
-
-
-class CoordinatedNodes:
-    """Builds a simulated coordinator and its workers, each of which holds its own networks.
-
-    A worker that restarts begins anew; the coordinator resumes from its checkpoint.
-    """
-
-    def __init__(self, plan: Plan, overlay: Overlay, directory: RunDirectory, run: str) -> None:
-        self._plan, self._overlay = plan, overlay
-        self._directory, self._run = directory, run
-
-    def role(self, node: str, boot: str, write: Write) -> Role:
-        path = self._directory.checkpoint(node)
-        resumes = node == COORDINATOR and path.is_file()
-        saved = Resumption.read(path, self._plan.model) if resumes else None
-        place = NodePlace(
-            node=node, run=self._run, checkpoint=path, boot=boot, resumption=saved, write=write
-        )
-        return Role.of(assemble(self._plan, self._overlay, place))

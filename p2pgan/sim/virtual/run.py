@@ -49,10 +49,10 @@ from p2pgan.sim.virtual.connected import FEW_NODES
 from p2pgan.sim.virtual.faults import Outage, outages, planned_outages, resolved
 from p2pgan.sim.virtual.hardware import Disk, iterations_s, speeds
 from p2pgan.sim.virtual.links import HELD_ROUNDS, Links
-from p2pgan.sim.virtual.roles import CohortNodes, CoordinatedNodes
+from p2pgan.sim.virtual.roles import CohortNodes
 from p2pgan.sim.virtual.standin import StandIn, StandInCohort, rare_collections, stand_in
 from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
-from p2pgan.sim.virtual.world import MachineStep, NodeFactory, Observers, Physics, Watch, World
+from p2pgan.sim.virtual.world import MachineStep, Observers, Physics, Watch, World
 from p2pgan.system.signals import Interrupt
 from p2pgan.text.escaping import shell_word
 from p2pgan.text.notes import Say, note, unheard
@@ -271,13 +271,16 @@ class VirtualRun:
 
     def __post_init__(self) -> None:
         plan = self.plan
-        cohort, factory = self._node_factory()
-        self._cohort = cohort
+        cohort = self._cohort = self._new_cohort()
+        factory = CohortNodes(
+            plan, cohort, self.directory, self.name, starts_connected=self.physics.starts_connected
+        )
         # Under a time limit, a coordinator may cut a worker's round at any moment.
         is_uncertain = plan.algorithm.has_coordinator and plan.config.minutes
         self._trainings = TrainingQueue(
             one_by_one if cohort is None else together(cohort),
             -math.inf if is_uncertain else _limit_s(plan),
+            block_nodes=plan.config.engine.block_nodes,
         )
         self.world = World(
             {node: neighbors_of(plan, self.overlay, node) for node in self.overlay.nodes},
@@ -308,31 +311,17 @@ class VirtualRun:
         """The iterations that each node has finished."""
         self._looked_s = 0.0
 
-    def _node_factory(self) -> tuple[Trainees | None, NodeFactory]:
-        """Returns the batched trainer that all nodes share, and the object that builds each node.
-
-        The trainer is `None` in a run with a coordinator, whose nodes train separately.
-        """
+    def _new_cohort(self) -> Trainees | None:
+        """Returns the batched trainer that the nodes share; `None` for MD-GAN's workers."""
         plan = self.plan
-        if plan.algorithm.has_coordinator:
-            return None, CoordinatedNodes(plan, self.overlay, self.directory, self.name)
-        cohort: Trainees
         if isinstance(plan, StandIn):
-            cohort = StandInCohort(plan)
-        else:
-            assert isinstance(plan, LoadedPlan)
-            cohort = trainees(plan, plan.nodes)
-        return cohort, CohortNodes(
-            plan,
-            cohort,
-            self.directory,
-            self.name,
-            starts_connected=self.physics.starts_connected,
-        )
+            return StandInCohort(plan)
+        assert isinstance(plan, LoadedPlan)
+        return None if plan.algorithm.is_split else trainees(plan, plan.nodes)
 
     def _checked(self, cohort: Trainees | None) -> Checkers | None:
         """Builds the invariant checks of a gossip run; `None` if the run has a coordinator."""
-        if cohort is None:
+        if cohort is None or self.plan.system.hubs:
             return None
         return Checkers(
             self.plan,
@@ -477,7 +466,7 @@ class VirtualRun:
             every_s = self.horizon_s / LOOKS_PER_RUN
             if now + every_s > self.horizon_s * (1 + 1e-9):  # allow for rounding
                 every_s = max(now, every_s)
-        if every_s and self._cohort is not None:
+        if every_s and not self.plan.system.hubs:
             self.world.timeline.look(every_s, self._look_again)
 
     def _look_again(self) -> None:
@@ -504,7 +493,7 @@ class VirtualRun:
     def _look_at_end(self) -> None:
         """Scores the checkpoints of nodes that stopped early, and logs how far nodes disagree."""
         begun_s, plan = time.monotonic(), self.plan
-        has_hub = self._cohort is None
+        has_hub = bool(plan.system.hubs)
         networks_of = {} if has_hub else self._honest_networks()
         if self.records is not None:
             for node in filter(self._is_cut_short, self.survivors):

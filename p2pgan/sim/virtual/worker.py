@@ -9,19 +9,20 @@ unplanned stop, trainings that are already computed count in full.
 import math
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Protocol
 
-import msgspec
 from torch import Tensor
 
 from p2pgan.config.virtual import SPLIT_SHARE
 from p2pgan.gan.cohort import Trainees
-from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained
+from p2pgan.node.jobs import Criticised, Job, JobDone, NodeWork, perform, trained
 from p2pgan.node.work.gossip import CohortWork
+from p2pgan.node.work.md_gan import CriticWork
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.frames import Arrival
 from p2pgan.sim.virtual.timeline import Action, Due, Timeline
 
 LossPair = tuple[float | None, float | None]
@@ -88,6 +89,31 @@ class Task:
     """Time spent paused."""
 
 
+class Criticisms:
+    """Computes the iterations of MD-GAN's workers in batches of at most `block_nodes`, if set."""
+
+    def __init__(self, block_nodes: int | None) -> None:
+        self._block_nodes = block_nodes
+        self.waiting: dict[CriticWork, Arrival] = {}
+        self._done: dict[CriticWork, Criticised] = {}
+
+    def drop(self, work: CriticWork) -> None:
+        self.waiting.pop(work, None)
+        self._done.pop(work, None)
+
+    def result_of(self, work: CriticWork) -> Criticised:
+        """Returns the result of an iteration that ends now, computed with all that have begun."""
+        if work in self.waiting:
+            kind, first = work.kind, self.waiting.pop(work)
+            alike = [other for other in self.waiting if other.kind == kind]
+            others = [work, *alike][1 : self._block_nodes]
+            if not others:
+                return work.criticise(first)
+            orders = [(work, first), *((other, self.waiting.pop(other)) for other in others)]
+            self._done.update(zip([work, *others], work.criticise_all(orders), strict=True))
+        return self._done.pop(work)
+
+
 class TrainingQueue:
     """Delays computing the nodes' training rounds, so that several can be computed in one batch.
 
@@ -95,7 +121,10 @@ class TrainingQueue:
     time from which a round may be cut short.
     """
 
-    def __init__(self, compute: Computer, until_s: float = math.inf) -> None:
+    def __init__(
+        self, compute: Computer, until_s: float = math.inf, block_nodes: int | None = None
+    ) -> None:
+        self.criticisms = Criticisms(block_nodes)
         self._compute, self._until_s = compute, until_s
         self._waiting: dict[Training, None] = {}
         """The waiting trainings, in the order in which they began."""
@@ -185,6 +214,8 @@ class VirtualWorker:
                 self._trainings.begin(self._training)
                 self._begin(job.iterations * self._iteration_s, self._trained)
             case do.Criticise() | do.Learn():
+                if isinstance(job, do.Criticise) and isinstance(self._work, CriticWork):
+                    self._trainings.criticisms.waiting[self._work] = job.arrival
                 self._begin(SPLIT_SHARE * self._iteration_s, partial(self._stepped, job))
             case _:
                 self._outcome(perform(self._work, job), False)
@@ -234,6 +265,8 @@ class VirtualWorker:
             self._task.due.call_off()
         if self._training is not None:
             self._trainings.drop(self._training)
+        if isinstance(self._work, CriticWork):
+            self._trainings.criticisms.drop(self._work)
         self._task = self._training = None
 
     def _begin(self, lasts_s: float, finish: Action) -> None:
@@ -265,10 +298,17 @@ class VirtualWorker:
 
     def _stepped(self, job: Job) -> None:
         train_s = self._end()
-        done = perform(self._work, job)
-        if isinstance(done.event, ev.CriticismDone):  # replace wall time with virtual time
-            done = replace(done, event=msgspec.structs.replace(done.event, train_s=train_s))
-        self._outcome(done, True)
+        if not isinstance(job, do.Criticise):
+            self._outcome(perform(self._work, job), True)
+            return
+        work, queue = self._work, self._trainings.criticisms
+        done = (
+            queue.result_of(work) if isinstance(work, CriticWork) else work.criticise(job.arrival)
+        )
+        event = ev.CriticismDone(
+            data=done.feedback, loss_g=done.loss_g, loss_d=done.loss_d, train_s=train_s
+        )
+        self._outcome(JobDone(event=event), True)
 
     def _trained(self) -> None:
         train_s = self._end()

@@ -37,7 +37,7 @@ from p2pgan.protocol.statistics import PeerMachineStatistics
 from p2pgan.record import schema
 from p2pgan.sim.virtual.connected import ConnectedWire
 from p2pgan.sim.virtual.faults import Outage
-from p2pgan.sim.virtual.hardware import Disk
+from p2pgan.sim.virtual.hardware import Content, Disk
 from p2pgan.sim.virtual.links import Links
 from p2pgan.sim.virtual.network import SimulatedWire
 from p2pgan.sim.virtual.timeline import Timeline, Timers
@@ -81,10 +81,13 @@ class Role:
         )
 
 
+Write = Callable[[Path, Content], None]
+
+
 class NodeFactory(Protocol):
     """Builds the components of a simulated node each time that it starts or restarts."""
 
-    def role(self, node: str, boot: str, write: Callable[[Path, bytes], None]) -> Role:
+    def role(self, node: str, boot: str, write: Write) -> Role:
         """Builds the state machine and trainer of a node that is starting.
 
         `boot` is the id of this process start, and `write` saves a file to the node's simulated
@@ -261,7 +264,10 @@ class World:
 
     def step(self) -> bool:
         """Runs the next action; `False` if none is left."""
-        return self.timeline.step()
+        has_stepped = self.timeline.step()
+        if self.disk.is_dirty and self.timeline.next_s != self.timeline.now:
+            self.disk.flush()
+        return has_stepped
 
     def run(self, until_s: float | None = None) -> None:
         """Runs until all nodes have ended, or until `until_s`."""
@@ -269,7 +275,7 @@ class World:
             next_s = self.timeline.next_s
             if next_s is None or (until_s is not None and next_s > until_s):
                 return
-            self.timeline.step()
+            self.step()
 
     def stop(self) -> None:
         """Asks all running nodes to stop, and cancels further starts."""
@@ -390,6 +396,7 @@ class World:
         assert member.worker is not None
         assert member.timers is not None
         member.worker.vanish()
+        self.disk.flush(member.node)
         member.timers.clear()
         member.host = None
         self._running.pop(member.node, None)

@@ -105,7 +105,7 @@ def test_a_full_disk_keeps_what_it_has():
     disk.fill("a")
     with pytest.raises(CheckpointError) as caught:
         disk.write("a", PATH, b"newer")
-    assert "5 bytes" in str(caught.value)
+    assert "disk is full" in str(caught.value)
     assert caught.value.at == str(PATH)
     assert files == {PATH: b"old"}
     disk.write("b", Path("b"), b"others have room")

@@ -8,7 +8,6 @@ import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import Resumption, write_checkpoint
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork
@@ -18,9 +17,13 @@ from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.virtual.roles import CohortNodes, CoordinatedNodes
+from p2pgan.sim.virtual.roles import CohortNodes
 from p2pgan.sim.virtual.standin import StandInCohort, stand_in
 from tests.sim.virtual.worlds import Played, outage
+
+
+def write(path, content):
+    write_checkpoint(path, content() if callable(content) else content)
 
 
 def boots(number):
@@ -49,7 +52,7 @@ def peers(directory):
 
 def test_a_peer_is_a_row_of_the_cohort(peers):
     factory, cohort = peers
-    role = factory.role("1", boots(1), write_checkpoint)
+    role = factory.role("1", boots(1), write)
     assert isinstance(role.machine, PeerMachine)
     assert role.machine.statistics().node == "1"
     assert isinstance(role.work, CohortWork)
@@ -59,14 +62,14 @@ def test_a_peer_is_a_row_of_the_cohort(peers):
 
 def test_a_second_life_goes_on_from_the_checkpoint(peers, directory):
     factory, cohort = peers
-    first = factory.role("1", boots(1), write_checkpoint)
+    first = factory.role("1", boots(1), write)
     first.work.train(10)
     cohort.vectors["G"][1] = 5.0
     state = PeerState(round=1, iterations=10, clock=7)
     first.work.save(first.seal(msgspec.msgpack.encode(state)))
     first.work.train(10)
     cohort.vectors["G"].fill_(7.0)
-    second = factory.role("1", boots(2), write_checkpoint)
+    second = factory.role("1", boots(2), write)
     assert cohort.vectors["G"][:, 0].tolist() == [7.0, 5.0, 7.0]
     assert second.machine.statistics().iterations == 10
     assert second.machine.statistics().round == 1
@@ -76,9 +79,9 @@ def test_a_second_life_goes_on_from_the_checkpoint(peers, directory):
 def test_a_second_life_without_a_checkpoint_begins_anew(peers):
     factory, cohort = peers
     start = cohort.vectors["G"][1].clone()
-    factory.role("1", boots(1), write_checkpoint)
+    factory.role("1", boots(1), write)
     cohort.vectors["G"].fill_(7.0)
-    second = factory.role("1", boots(2), write_checkpoint)
+    second = factory.role("1", boots(2), write)
     assert torch.equal(cohort.vectors["G"][1], start)
     assert second.machine.statistics().iterations == 0
 
@@ -100,9 +103,9 @@ def test_what_is_saved_goes_to_the_node_s_disk(peers):
         ("md-gan", "coordinator", GeneratorWork),
     ],
 )
-def test_with_a_coordinator_all_have_networks_of_their_own(directory, algorithm, node, work):
+def test_with_a_coordinator_each_node_has_the_work_of_its_role(directory, algorithm, node, work):
     factory = coordinated(directory, algorithm)
-    role = factory.role(node, boots(1), write_checkpoint)
+    role = factory.role(node, boots(1), write)
     assert type(role.work) is work
     assert role.machine.statistics().node == node
 
@@ -110,16 +113,25 @@ def test_with_a_coordinator_all_have_networks_of_their_own(directory, algorithm,
 def coordinated(directory, algorithm):
     settings = {"iterations": 6, "exchange_every": 2, "device": "cpu"}
     experiment = prepare(RunConfig(algorithm=algorithm, nodes=2, **settings), Path("none"))
-    return CoordinatedNodes(experiment, whole_overlay(experiment), directory, "run")
+    cohort = experiment.cohort(experiment.nodes) if algorithm == "fl-gan" else None
+    return CohortNodes(experiment, cohort, directory, "run")
+
+
+def test_a_worker_begins_anew_in_its_row(directory):
+    factory = coordinated(directory, "fl-gan")
+    first = factory.role("1", boots(1), write).work
+    losses = first.train(2)
+    first.save(b"")
+    assert factory.role("1", boots(2), write).work.train(2) == pytest.approx(losses)
 
 
 def test_a_coordinator_goes_on_from_its_checkpoint(directory):
     factory = coordinated(directory, "fl-gan")
-    first = factory.role("coordinator", boots(1), write_checkpoint)
+    first = factory.role("coordinator", boots(1), write)
     assert isinstance(first.work, ModelWork)
     first.work._servers["G"].model_P.fill_(3.0)
     first.work.save(first.seal(b""))
-    second = factory.role("coordinator", boots(2), write_checkpoint)
+    second = factory.role("coordinator", boots(2), write)
     assert isinstance(second.machine, FlGanCoordinator)
     assert isinstance(second.work, ModelWork)
     size = len(second.work._vector("G"))

@@ -348,7 +348,7 @@ def test_a_preset_is_resolved_before_anything_is_made_of_it():
     assert design.config.virtual.loss > 0
     assert design.config.exchange_every is not None
     with pytest.raises(ConfigError):
-        prepared(RunConfig(algorithm="centralised", device="cpu"), Path("none"))
+        prepared(RunConfig(algorithm="gossip-feedback", device="cpu"), Path("none"))
 
 
 def test_images_reach_all_nodes_of_a_ring_at_their_own_pace(virtual):

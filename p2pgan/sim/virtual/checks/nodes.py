@@ -216,6 +216,7 @@ class LoadableCheckpoints(Invariant):
     def _saved(self, step: MachineStep) -> None:
         assert isinstance(step.event, ev.SavingDone)
         if step.event.path:
+            self.ground.world.disk.flush(step.node)
             self._check(step.node, Path(step.event.path))
 
     def _former(self, step: MachineStep) -> None:
