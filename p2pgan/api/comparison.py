@@ -24,6 +24,7 @@ from p2pgan.comparison.grids import (
     grid_from,
     recipe_named,
 )
+from p2pgan.comparison.own_metric import MetricFunction, metric_of
 from p2pgan.comparison.read import read
 from p2pgan.comparison.results import Results, read_results, write_results
 from p2pgan.comparison.tables import named_settings
@@ -116,6 +117,7 @@ def compare(
     nodes: int | Sequence[int] | None = None,
     seeds: int | Sequence[int] | None = None,
     vary: Mapping[str, Iterable[Any]] | None = None,
+    metric: MetricFunction | str | None = None,
     minutes: float | None = None,
     clock: Literal["lockstep", "virtual"] | None = None,
     overlay: OverlayLike | Sequence[OverlayLike] | None = None,
@@ -150,6 +152,9 @@ def compare(
         nodes: one number of nodes, or several.
         seeds: the number of seeds, counted up from `seed`, or a list of seeds.
         vary: more axes, such as `{"train.loss": ["hinge", "lsgan"]}`.
+        metric: a function `metric(fake, real, features)` that ranks the runs in place of FID; lower
+            is better. It gets samples and test images `(N, C, H, W)` in [-1, 1], and a function
+            that gives their features `(N, F)`. Finished runs are measured without training again.
         minutes: the processor time that each run trains for, all its nodes together, instead of
             equal `iterations`; virtual time under that clock.
         clock: as for `simulate`. By default that of the recipe or of `out`, or else `lockstep`.
@@ -182,6 +187,7 @@ def compare(
     grid = grid_from(base, given.sources.given(), usual, axes)
     planner = Planner(given.sources, directory, warn, stderr_lines() if progress else None, spread)
     base, design = planner.design(base, grid, plain("minutes", minutes))
+    design = design._replace(metric=metric_of(metric))
     if given.images:
         for run in {run.config.model: run for run in design.runs}.values():
             given.warn_of_fitting(with_model(run.config))

@@ -124,6 +124,13 @@ def compare(
             autocompletion=assignments,
         ),
     ] = None,
+    metric: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE.py:NAME",
+            help="Rank the runs by your function `metric(fake, real, features)`, not by FID.",
+        ),
+    ] = None,
     out: Annotated[
         Path | None,
         typer.Option(
@@ -152,6 +159,7 @@ def compare(
     """
     from p2pgan.comparison.comparing import Planner
     from p2pgan.comparison.directory import ComparisonDirectory
+    from p2pgan.comparison.own_metric import metric_of
 
     named = recipe_named(recipe)
     place = out or Path("runs") / "-".join(["compare", *([named.name] if named else [])])
@@ -164,12 +172,14 @@ def compare(
         sources = sources.with_options(overlay=overlay)
     axes: Axes = (algorithms, nodes, seeds, vary)
     if draw_only:
-        _check_nothing_said(sources, (*axes, track, cluster, data, minutes is not None, clock))
+        said = *axes, track, cluster, data, minutes is not None, clock, metric
+        _check_nothing_said(sources, said)
     else:
         sources = sources.with_data(data or ())
         base, usual = base_of(sources, named, directory)
         grid = grid_of(base, sources.given(), usual, axes, clock_for(directory, clock))
         base, design = Planner(sources, directory, say, say, spread).design(base, grid, minutes)
+        design = design._replace(metric=metric_of(metric))
         interrupted, failed = _train(base, design, directory, track, spread)
     _show(directory, json=json)
     if interrupted:
@@ -259,6 +269,7 @@ def _check_nothing_said(sources: Sources, own: Sequence[object]) -> None:
         "--data",
         "--minutes",
         "--clock",
+        "--metric",
     )
     given += [name for name, value in zip(names, own, strict=True) if value]
     if given:

@@ -154,7 +154,7 @@ def contests(comparison: GridResults) -> list[Contest]:
     """
     if lacks_tests(comparison):
         return []
-    found, figure = [], f"{comparison.judged}.fid.mean"
+    found, figure = [], comparison.ranked
     for axes in (["method", *comparison.manifest.vary], ["nodes"]):
         for axis in axes:
             for among, named in _lines(comparison, axis):

@@ -97,6 +97,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """Whether each run has the number of nodes of its overlay."""
     left_out: Mapping[str, str] = {}
     """Why some combinations of the axes cannot be trained, by their description."""
+    metric: str = ""
+    """The name of the user's metric that ranks the runs; empty if FID does."""
 
     @property
     def minutes(self) -> float:

@@ -170,6 +170,8 @@ class Plot:
     """The panels for each number of nodes, from the top."""
     styles: Mapping[str, str] = field(default_factory=dict)
     """The line styles that the legend explains, by label."""
+    markers: Mapping[str, int] = field(default_factory=dict)
+    """The markers that the legend explains, by label. Methods then have only their colors."""
     has_key: bool = True
     more_inches: float = 0
     """The height that it needs beyond the usual."""
@@ -235,10 +237,11 @@ def _keys(drawn: FigureInputs, plot: Plot) -> dict[str, Line2D]:
     """Returns the legend's entries by label: the methods, the line styles, and other signs."""
     shown = {line.name for line in plot.series}
     keys = {
-        name: stroke(color, **marker(series_of(color), 1))
+        name: stroke(color, **({} if plot.markers else marker(series_of(color), 1)))
         for name, color in drawn.colors.items()
         if name in shown
     }
+    keys |= {label: stroke(INK, "", **marker(one, 1)) for label, one in plot.markers.items()}
     keys |= {label: stroke(INK, style) for label, style in plot.styles.items()}
     return keys | {label: key for line in plot.series for label, key in line.keys().items()}
 

@@ -57,6 +57,7 @@ _MS: Score = "ms"
 _SENT = "MB sent per node"
 _SILENT = {"sends nothing": "--"}
 _GOAL = "twice centralized"
+_ANY = "any overlay"
 
 
 @styled()
@@ -85,6 +86,8 @@ def plots(drawn: FigureInputs) -> Iterator[Plot | None]:
     for key in ("partition", "overlay"):
         for rest in comparison.combinations(key) if len(comparison.values(key)) > 1 else ():
             yield from _splits(drawn, key, rest)
+            if key == "overlay":
+                yield _frontier(drawn, rest, comparison.values(key))
     for key in comparison.manifest.vary:
         if len(comparison.values(key)) > 1:
             yield from (_varied(drawn, key, rest) for rest in comparison.combinations(key))
@@ -224,11 +227,16 @@ def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None
     return Plot("traffic", title, combination, {n: [one] for n, one in panels.items()}, styles)
 
 
-def _frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None:
+def _frontier(
+    drawn: FigureInputs, combination: Mapping[str, Any], overlays: Sequence[str] = ()
+) -> Plot | None:
     """Plots final FID against bytes sent per node, with a line through the Pareto-optimal methods.
 
     A method that sends nothing is a horizontal line. There is no figure unless two methods send.
+    With `overlays`, it shows the runs on all of them, each with the marker of its own.
     """
+    names = (*overlays, _ANY) if overlays else ()
+    markers = {name: place for place, name in enumerate(names)}
 
     def panel(groups: Sequence[Group]) -> Panel:
         lines: list[Series] = []
@@ -237,7 +245,9 @@ def _frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | Non
             scored = (curve for curve in drawn.of(group) if curve.points and curve.at_end["fid"])
             sent = statistics.median([megabytes(curve.points[-1]) for curve in scored] or [0.0])
             end = _ends(drawn, group, sent)
-            lines.append(_of(drawn, Bars if sent > 0 else Level, group, end, style=""))
+            line = _of(drawn, Bars if sent > 0 else Level, group, end, style="")
+            mark = markers.get(group.vary.get("overlay", _ANY), line.marker)
+            lines.append(replace(line, marker=mark))
             points += end if sent > 0 else []
         optimal = best((point.x, point.middle) for point in points)
         lines.append(Backdrop("", [(x, y, y, y) for x, y in optimal], color="#bbbbbb"))
@@ -249,7 +259,11 @@ def _frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | Non
     title = f"FID at the end against bytes sent{_on_samples(drawn, drawn.comparison.judged)}"
     title += f"{_band(drawn, 'bars')}; the line joins the Pareto-optimal methods"
     styles = _SILENT if _has_level(panels.values()) else {}
-    return Plot("frontier", title, combination, {n: [one] for n, one in panels.items()}, styles)
+    if all("overlay" in group.vary for one in panels.values() for group in one.groups):
+        markers.pop(_ANY, None)
+    name = "frontier-of-overlays" if overlays else "frontier"
+    columns = {nodes: [one] for nodes, one in panels.items()}
+    return Plot(name, title, combination, columns, styles, markers)
 
 
 def _consensus(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None:

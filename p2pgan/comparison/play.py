@@ -21,6 +21,9 @@ from p2pgan.comparison.grid import (
     in_order,
     plan,
 )
+from p2pgan.comparison.inputs import Inputs, check_inputs, inputs_of
+from p2pgan.comparison.own_metric import Metric, add_metric, check_metric
+from p2pgan.comparison.read import OWN_METRIC
 from p2pgan.comparison.training import (
     Step,
     add_usefulness,
@@ -47,7 +50,9 @@ from p2pgan.errors import ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.files import entries_of, make_private
 from p2pgan.gan.models import is_single, model
 from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.situation import has_own_images
+from p2pgan.plan.start import stored_config
 from p2pgan.sim.output import Finished
 from p2pgan.user_code import identity, is_own
 
@@ -64,6 +69,7 @@ class Design(NamedTuple):
     """See `Manifest.given`."""
     left_out: Mapping[str, str] = {}
     """See `Manifest.left_out`."""
+    metric: Metric | None = None
 
 
 def makes_own_images(config: RunConfig) -> bool:
@@ -148,9 +154,12 @@ def compare(
         P2PGanError: for a run that cannot be trained, before anything is written; or a disk error.
     """
     design = grid if isinstance(grid, Design) else Design(grid, plan(base, grid))
-    all_planned = [_resolved(planned, data_dir, is_job=bool(cluster)) for planned in design.runs]
+    resolved = [_resolved(one, design, data_dir, is_job=bool(cluster)) for one in design.runs]
+    all_planned = [planned for planned, _ in resolved]
+    inputs = {planned.cell.run: found for planned, found in resolved}
     spread = cluster and Spread(cluster, all_planned, directory, data_dir, watcher)
-    _state(base, design, all_planned, directory)  # errors come before a file is made
+    manifest, _ = _state(base, design, all_planned, directory)  # errors come before a file is made
+    _check_unchanged(manifest, inputs, directory, data_dir)
     with _locked(directory):
         if not all(is_public(planned.config) for planned in all_planned):
             make_private(directory.path)
@@ -175,6 +184,9 @@ def compare(
             for planned in all_planned:  # jobs and interrupted calls leave it to be measured
                 here = _on_cpu(planned.config) if cluster else planned.config
                 add_usefulness(here, directory.run(planned.cell), data_dir)
+            _check_unchanged(manifest, inputs, directory, data_dir)  # the runs may have taken days
+            if design.metric is not None:
+                _measure(design.metric, manifest, directory, data_dir)
             return False
         except KeyboardInterrupt:  # between two runs, or a second one in the midst of saving
             return True
@@ -185,17 +197,51 @@ def _on_cpu(config: RunConfig) -> RunConfig:
     return replace(config, device="cpu")
 
 
-def _resolved(planned: PlannedRun, data_dir: Path, *, is_job: bool) -> PlannedRun:
-    """Returns the run with its automatic settings filled in, except for the device of a job.
+def _resolved(
+    planned: PlannedRun, design: Design, data_dir: Path, *, is_job: bool
+) -> tuple[PlannedRun, Inputs]:
+    """Returns the run with its automatic settings, except for the device of a job, and its inputs.
 
     Raises:
         P2PGanError: if it cannot be run.
     """
     cell, asked = planned
     with in_run(cell):
-        here = _on_cpu(asked) if is_job else asked
-        config = prepared(PlannedRun(cell, here), data_dir).config
-    return PlannedRun(cell, replace(config, device=asked.device) if is_job else config)
+        found = prepared(PlannedRun(cell, _on_cpu(asked) if is_job else asked), data_dir)
+        if design.metric is not None and planned == design.runs[0]:
+            check_metric(design.metric, found)
+    config = replace(found.config, device=asked.device) if is_job else found.config
+    return PlannedRun(cell, config), inputs_of(found)
+
+
+def _stored_plan(cell: Cell, directory: ComparisonDirectory, data_dir: Path) -> LoadedPlan:
+    """Prepares a finished run again, without the code that only its training has needed."""
+    config = _on_cpu(stored_config(directory.run(cell)))
+    if is_own(config.algorithm):
+        config = replace(config, algorithm="gossip")
+    with in_run(cell):
+        return prepared(PlannedRun(cell, config), data_dir)
+
+
+def _check_unchanged(
+    manifest: Manifest, inputs: dict[str, Inputs], directory: ComparisonDirectory, data_dir: Path
+) -> None:
+    """Checks the inputs of all finished runs, also of those that this call does not name."""
+    for cell in (cell for cell in manifest.cells if is_whole(directory.run(cell))):
+        if cell.run not in inputs:
+            inputs[cell.run] = {}
+            with suppress(P2PGanError):  # its code or its files are not at hand
+                inputs[cell.run] = inputs_of(_stored_plan(cell, directory, data_dir))
+        check_inputs(inputs[cell.run], directory.run(cell))
+
+
+def _measure(
+    metric: Metric, manifest: Manifest, directory: ComparisonDirectory, data_dir: Path
+) -> None:
+    """Adds the user's metric to each finished run that lacks it."""
+    for cell in (cell for cell in manifest.cells if is_whole(directory.run(cell))):
+        if directory.run(cell).read_summary().get(OWN_METRIC, {}).get("name") != metric.name:
+            add_metric(metric, _stored_plan(cell, directory, data_dir), directory.run(cell))
 
 
 def _state(
@@ -308,6 +354,7 @@ def _joined(before: Manifest | None, base: RunConfig, design: Design, at: str) -
         variants={**before.variants, **grid.variants},
         algorithms=tuple(dict.fromkeys([*grid_there(before).algorithms, *grid.algorithms])),
         left_out={**before.left_out, **design.left_out},
+        metric=design.metric.name if design.metric else "",
     )
 
 

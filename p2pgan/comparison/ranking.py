@@ -20,7 +20,17 @@ from p2pgan.comparison.contests import (
 from p2pgan.comparison.curves import FACTORS, Cost, Curves, rated_groups
 from p2pgan.comparison.directory import Clock, ComparisonDirectory, decides_runs
 from p2pgan.comparison.grid import AXES, irrelevant
-from p2pgan.comparison.read import ALONE, GridResults, Group, is_pool, median_of, with_pools
+from p2pgan.comparison.read import (
+    ALONE,
+    SENT,
+    VIRTUAL_S,
+    GridResults,
+    Group,
+    is_pool,
+    median_of,
+    placeless,
+    with_pools,
+)
 from p2pgan.comparison.tables import (
     REAL,
     aligned_table,
@@ -64,7 +74,8 @@ _OF_TESTS: Final = (
 _COSTS: Final = (
     _Column("iterations", "iterations", "{:,.0f}".format),
     _Column("processor seconds", "speed.processor_s", figure_text),
-    _Column("sent per node", "traffic.bytes_per_node", bytes_text),
+    _Column("virtual seconds", VIRTUAL_S, figure_text),
+    _Column("sent per node", SENT, bytes_text),
 )
 
 
@@ -74,7 +85,9 @@ def ranking_text(comparison: GridResults) -> str:
         return ""
     table = _Ranking(with_pools(comparison))
     notes = "\n".join(f"- {note}" for note in table.notes())
-    title = "## Costs" if lacks_tests(comparison) else "## The lowest FID first"
+    title = (
+        "## Costs" if lacks_tests(comparison) else f"## The lowest {comparison.ranked_title} first"
+    )
     return "\n\n".join([title, aligned_table(table.header(), table.rows()), notes])
 
 
@@ -85,7 +98,8 @@ class _Ranking:
         self._keys = [key for key in comparison.manifest.vary if key != "model"]
         self._has_nodes = len({*comparison.axis("nodes")} - {1}) > 1
         self._is_judged = not lacks_tests(comparison)
-        columns = (*_OF_TESTS, *_COSTS) if self._is_judged else _COSTS
+        own = _Column(comparison.ranked_title, "metric.mean", number_text)
+        columns = (own, *_OF_TESTS, *_COSTS) if self._is_judged else _COSTS
         self._columns = [one for one in columns if self._path(one) in comparison.figures]
         self._ways = sorted(self._groups, key=self._place) if self._is_judged else self._groups
 
@@ -156,7 +170,7 @@ class _Ranking:
         return column.path.format(self._comparison.judged)
 
     def _place(self, group: Group) -> tuple[bool, bool, float]:
-        median = group.median(self._path(_FID))
+        median = group.median(self._comparison.ranked)
         return median is None, flaw_of(group) == "copies", median.median if median else math.inf
 
     def _text(self, group: Group, column: _Column) -> str:
@@ -233,7 +247,7 @@ def _read_settings(config: RunConfig, axes: set[str], clock: Clock) -> dict[str,
     left_out = axes | irrelevant(chosen, config, clock)
     values = {key: value_of(config, key) for key in keys() if decides_runs(key, clock)}
     values["score.scorer"] = config.scorer
-    return {key: value for key, value in values.items() if key not in left_out}
+    return {key: placeless(key, value) for key, value in values.items() if key not in left_out}
 
 
 def differences_text(differences: Sequence[Difference]) -> str:
@@ -344,7 +358,7 @@ def _table(comparison: GridResults, contest: Contest) -> str:
     rows = [
         [
             markdown_text(one.name),
-            metric_text(one.group, f"{comparison.judged}.fid.mean"),
+            metric_text(one.group, comparison.ranked),
             *[metric_text(one.group, COPIES)] * has_copies,
             _gap_text(one.gap) if one.gap else "",
             _verdict(one) if place else _FLAWS.get(one.flaw, ""),
@@ -352,7 +366,14 @@ def _table(comparison: GridResults, contest: Contest) -> str:
         for place, one in enumerate(contest.entries)
     ]
     return aligned_table(
-        ["", "FID", *["copies"] * has_copies, "above the first, by seed", "verdict"], rows
+        [
+            "",
+            comparison.ranked_title,
+            *["copies"] * has_copies,
+            "above the first, by seed",
+            "verdict",
+        ],
+        rows,
     )
 
 

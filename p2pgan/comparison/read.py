@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.config.scorers import LOSS, OF_SINGLE, titles_of
-from p2pgan.config.toml import flat
+from p2pgan.config.toml import flat, merge, nested
 from p2pgan.config.virtual import missed
 from p2pgan.data.datasets import DATASETS
 from p2pgan.errors import ConfigError, RecordError
@@ -38,7 +38,14 @@ def _spread(where: str, title: str) -> dict[str, str]:
     return {f"{where}.mean": title, f"{where}.std": f"sd of {title}"}
 
 
+OWN_METRIC: Final = "metric"
+"""The part of a summary that holds the user's metric."""
+
+SENT, VIRTUAL_S = "traffic.bytes_per_node", "virtual.duration_s"
+
 _SOURCES = {
+    "metric.mean": "own metric",
+    "metric.together": "own metric of all together",
     **_spread("scores.fid", "FID"),
     **_spread("scores.ms", "MS"),
     "scores.fid.samples": "samples",
@@ -128,6 +135,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     """Commit and versions of the code."""
     missed: tuple[str, ...] = ()
     """The entries of its scenario that were due after its end."""
+    processor_s: float | None = None
 
     @property
     def is_whole(self) -> bool:
@@ -210,6 +218,15 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
         return "quality" if measured else "scores"
 
     @property
+    def ranked(self) -> str:
+        """The path of the metric that ranks the runs, of which the lowest is best."""
+        return "metric.mean" if self.manifest.metric else f"{self.judged}.fid.mean"
+
+    @property
+    def ranked_title(self) -> str:
+        return label_in(self.manifest.metric) or "FID"
+
+    @property
     def judged_by_node(self) -> FinalRecord:
         """Which final scores the logs have for each node. Virtual time logs no `quality`."""
         return "scores" if self.manifest.clock == "virtual" else self.judged
@@ -251,7 +268,7 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
     def column(self, path: str) -> str:
         """Returns a metric's dotted name for output; for non-GAN runs, `fid` becomes `loss` and so
         on."""
-        titles = titles_of(self.scorer) if self.scorer else {}
+        titles = {OWN_METRIC: self.ranked_title, **(titles_of(self.scorer) if self.scorer else {})}
         return ".".join(titles.get(name, name) for name in path.split("."))
 
     @property
@@ -336,8 +353,24 @@ def read(directory: ComparisonDirectory) -> GridResults:
     """
     manifest = directory.read()
     paths = TITLES if _is_practical(manifest) else _SOURCES
-    rows = tuple(_row(cell, directory, paths) for cell in manifest.cells)
-    return GridResults(manifest=manifest, rows=rows)
+    rows = tuple(_row(cell, directory, paths, manifest.metric) for cell in manifest.cells)
+    variants = {name: _public(tables) for name, tables in manifest.variants.items()}
+    public = replace(manifest, base=_public(manifest.base), variants=variants)
+    return GridResults(manifest=public, rows=rows)
+
+
+def _public(tables: Mapping[str, Any]) -> dict[str, Any]:
+    return merge(*(nested(key, placeless(key, value)) for key, value in flat(tables).items()))
+
+
+def placeless(key: str, value: Any) -> Any:
+    """Returns a setting without the folders that it names, since tables are passed on."""
+    if key in ("dataset", "data", "site.skip"):
+        return value.partition(":")[0] if key == "dataset" else "private" if value else value
+    if key in ("virtual.speeds", "virtual.sessions") and value.startswith("file:"):
+        return f"file:{Path(value.removeprefix('file:')).name}"
+    is_path = key in ("overlay", "start_from", "site.labels", "keys") and isinstance(value, str)
+    return Path(value).name if is_path else value
 
 
 def _is_practical(manifest: Manifest) -> bool:
@@ -345,7 +378,7 @@ def _is_practical(manifest: Manifest) -> bool:
     return bool(manifest.minutes) or manifest.base.get("dataset", DATASETS[0]) not in DATASETS
 
 
-def _row(cell: Cell, directory: ComparisonDirectory, paths: Iterable[str]) -> Row:
+def _row(cell: Cell, directory: ComparisonDirectory, paths: Iterable[str], metric: str) -> Row:
     made_by: dict[str, str] = {}
     scenario: Iterable[str] = ()
     try:
@@ -359,6 +392,8 @@ def _row(cell: Cell, directory: ComparisonDirectory, paths: Iterable[str]) -> Ro
     traffic = summary.get("traffic") or {}
     if "messages" in traffic:
         traffic["messages_per_node"] = traffic["messages"] / max(cell.nodes, 1)
+    if summary.get(OWN_METRIC, {}).get("name") != metric:
+        summary.pop(OWN_METRIC, None)
     values = flat(summary)
     figures = {path: _finite(values[path]) for path in paths if path in values}
     if summary.get("scorer") in OF_SINGLE:
@@ -372,8 +407,9 @@ def _row(cell: Cell, directory: ComparisonDirectory, paths: Iterable[str]) -> Ro
         figures=figures,
         measured=len((summary.get("quality") or {}).get("nodes") or ()),
         made_by=made_by,
+        processor_s=_finite(values.get("speed.processor_s")),
         missed=missed(scenario, figures.get("virtual.duration_s") or math.inf),
-        settings={key: value for key, value in summary.items() if not isinstance(value, dict)},
+        settings={key: placeless(key, one) for key, one in summary.items() if key in values},
     )
 
 
@@ -446,6 +482,7 @@ _OF_POOL: Final = {
         for name in ("fid", "ms", "recall", "copies")
     },
     "usefulness.samples": "usefulness.together",
+    "metric.mean": "metric.together",
 }
 """For each metric of the pool, the metric of the run that holds it."""
 

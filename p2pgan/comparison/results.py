@@ -99,11 +99,11 @@ def _tables(
     costs = costs_text(shown, readable.shown_curves)
     pooled, scores = with_pools(shown), ranking_text(shown)
     if lacks_tests(comparison):
-        parts = [f"No scores: there are {FEW_TESTS}.", scores]
-    else:
-        parts = [scores or overview(shown), contests_text(pooled, contests(pooled))]
-    parts += [omissions_text(shown), differences_text(differences_of(shown, directory))]
-    first = "\n\n".join(filter(None, parts))
+        scores = f"No scores: there are {FEW_TESTS}.\n\n{scores}".strip()
+    parts = [contests_text(pooled, contests(pooled)), omissions_text(shown)]
+    parts.append(differences_text(differences_of(shown, directory)))
+    first = "\n\n".join(filter(None, [scores or overview(shown), *parts]))
+    printed = [scores or overview(shown, is_timed=True), *parts, costs]
     more = {
         "costs": costs_document(comparison, readable.curves),
         "differences": [one.to_dict() for one in differences_of(comparison, directory)],
@@ -114,7 +114,7 @@ def _tables(
         "csv": to_csv(comparison),
         "json": to_document(comparison, **more),
     }
-    return comparison.titled("\n\n".join(filter(None, (first, costs)))), texts
+    return comparison.titled("\n\n".join(filter(None, printed))), texts
 
 
 class _Readable:

@@ -5,21 +5,29 @@ import io
 import statistics
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import reduce
-from itertools import islice
 from typing import Any
 
 import msgspec
 
 from p2pgan.comparison.contests import COPIES, lacks_tests
 from p2pgan.comparison.directory import decides_runs
-from p2pgan.comparison.read import TITLES, GridResults, Group, Median, median_of, with_pools
+from p2pgan.comparison.read import (
+    SENT,
+    TITLES,
+    VIRTUAL_S,
+    GridResults,
+    Group,
+    Median,
+    median_of,
+    with_pools,
+)
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import WITHOUT_CLASSES
 from p2pgan.config.toml import flat, keys, merge, nested, value_of
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record.rundir import to_json
 from p2pgan.text.escaping import csv_cell, markdown_code, markdown_text, printable
-from p2pgan.text.wording import bytes_text, count_text, names_text, number_text
+from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text, number_text
 
 ALWAYS = (
     *("recognition.mean", "recognition.least", "recognition.forgotten"),
@@ -118,17 +126,38 @@ def to_markdown(comparison: GridResults, costs: str = "", first: str = "") -> st
     return "\n\n".join(part for part in _parts(comparison, costs, first) if part) + "\n"
 
 
-def overview(comparison: GridResults) -> str:
-    """Returns Markdown tables of the final FID by algorithm and number of nodes.
+def overview(comparison: GridResults, *, is_timed: bool = False) -> str:
+    """Returns Markdown tables of the final scores, with their traffic and time.
 
-    With only one algorithm and one node count, it shows FID by the first varied setting instead.
+    Processor time differs between equal runs, so it is shown only with `is_timed`.
     """
     comparison = with_pools(comparison)
     varied = [key for key in comparison.manifest.vary if len(comparison.values(key)) > 1]
-    if not varied or len(comparison.axis("name")) * len(comparison.axis("nodes")) > 1:
-        return "\n\n".join(_pivots(comparison))
-    _, table = islice(_side_by_side(comparison, varied[0]), 2)
-    return f"## FID at the end by `{varied[0]}`{_on_samples(comparison)}\n\n{table}"
+    is_one_method = len(comparison.axis("name")) * len(comparison.axis("nodes")) == 1
+    keys, has_sizes = varied * is_one_method, len({*comparison.axis("nodes")} - {1}) > 1
+    scores = {comparison.ranked_title: comparison.ranked, "FID": f"{comparison.judged}.fid.mean"}
+    costs = {"sent per node": SENT}
+    costs |= {"virtual seconds": VIRTUAL_S} if VIRTUAL_S in comparison.figures else {}
+    is_timed &= len(costs) == 1 and any(row.processor_s for row in comparison.rows)
+    header = ["", *["nodes"] * has_sizes, *(f"`{key}`" for key in keys), *scores, *costs]
+
+    def cells(group: Group) -> list[str]:
+        spent = median_of(row.processor_s for row in group.whole)
+        return [
+            markdown_text(group.name),
+            *[str(group.nodes)] * has_sizes,
+            *varied_texts(group.vary, keys),
+            *(_with_copies(group, path) for path in scores.values()),
+            *(metric_text(group, path) if group.whole else "" for path in costs.values()),
+            *[figure_text(spent.median) if spent else ""] * is_timed,
+        ]
+
+    parts, title = [], f"## {comparison.ranked_title} at the end{_on_samples(comparison)}"
+    for combination in comparison.combinations(*keys):
+        rows = [*map(cells, comparison.of(combination))]
+        parts.append(title + _where(combination))
+        parts.append(aligned_table(header + ["processor seconds"] * is_timed, rows))
+    return "\n\n".join(parts)
 
 
 def omissions_text(comparison: GridResults) -> str:
@@ -263,22 +292,6 @@ def _reading_words(comparison: GridResults) -> str:
 def _on_samples(comparison: GridResults) -> str:
     samples = comparison.samples(comparison.judged)
     return f", on {samples}" if samples else ""
-
-
-def _pivots(comparison: GridResults) -> Iterator[str]:
-    """Yields a table of FID by algorithm and nodes for each combination of varied values."""
-    sizes, figure = comparison.axis("nodes"), f"{comparison.judged}.fid.mean"
-    for combination in comparison.combinations():
-        groups = comparison.of(combination)
-        header = ["", *(f"n = {nodes}" for nodes in sizes)]
-        rows = []
-        for name in comparison.axis("name"):
-            by_size = {group.nodes: group for group in groups if group.name == name}
-            if by_size:
-                cells = [_with_copies(by_size[n], figure) if n in by_size else "" for n in sizes]
-                rows.append([markdown_text(name), *cells])
-        yield f"## FID at the end{_on_samples(comparison)}{_where(combination)}"
-        yield markdown_table(header, rows)
 
 
 def _with_copies(group: Group, figure: str) -> str:

@@ -12,6 +12,7 @@ import numpy as np
 
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
+from p2pgan.comparison.inputs import inputs_of, keep_inputs
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import with_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
@@ -68,16 +69,18 @@ def train(
         limit.after_round(simulation)
         on_step(simulation)
 
+    plan = run if isinstance(run, LoadedPlan) else prepared(PlannedRun(cell, run), data_dir)
+    inputs = inputs_of(plan)
     if cell.clock == "virtual":
-        done = virtual.simulate(run, data_dir, out, on_step, on_interrupt)
+        done = virtual.simulate(plan, data_dir, out, on_step, on_interrupt)
     elif directory.state.is_file():
-        plan = lockstep.prepared(run, data_dir)
         length = {"iterations": stored_config(directory).iterations}  # a time limit changes it
         plan = replace(plan, config=with_settings(plan.config, length))
         done = lockstep.simulate(plan, data_dir, directory, on_round, on_interrupt)
     else:
-        done = lockstep.simulate(run, data_dir, out, on_round, on_interrupt)
+        done = lockstep.simulate(plan, data_dir, out, on_round, on_interrupt)
     if not done.summary["interrupted"]:
+        keep_inputs(inputs, done.directory)
         done.directory.state.unlink(missing_ok=True)  # a comparison never extends a run
     return done
 

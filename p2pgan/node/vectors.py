@@ -158,14 +158,13 @@ def _gate(
 
 
 def _stride(plan: Plan, net: Net) -> float:
-    """Estimates how far the longest round of training moves a single weight.
+    """Estimates how far a usual round of training moves a single weight.
 
     The estimate is a random walk of Adam steps, each about as long as the learning rate. It is
     scaled up if FL-GAN's coordinator steps beyond the mean.
     """
     train = plan.config.train
-    iterations = max(plan.exchange_every, plan.round_max)
-    steps = iterations * (train.discriminator_steps if net == "D" else 1)
+    steps = plan.exchange_every * (train.discriminator_steps if net == "D" else 1)
     gain = plan.system.step_gain
     return gain * adam_of(train, plan.model, net).learning_rate * math.sqrt(steps)
 

@@ -132,7 +132,7 @@ def test_pooled_samples_are_a_row_of_every_table_with_their_own_copies():
     pool = {"together.fid": 7.0, "quality.together.fid": 6.0, "quality.together.copies": 0.62}
     ways = runs("standalone", [30, 31], more=pool | {"iterations": 9}), runs("gossip", [14, 14.5])
     comparison = results(*ways)
-    assert f"| {POOL} | 6; 62.0% copies |" in overview(comparison)
+    assert f"| {POOL} | 6; 62.0% copies  " in overview(comparison)
     assert f"| {POOL} | 4 | 2 | 6 | 62.0% |" in to_markdown(comparison)
     assert "4 runs" in to_markdown(comparison)
     ranking = ranking_text(comparison)

@@ -55,7 +55,10 @@ def test_tables_and_figures_are_written_and_named(directory, results):
     assert names == {*(f"table.{suffix}" for suffix in TABLES), *figures, "figures/samples-n2.png"}
     assert all(path.is_file() for path in results.paths)
     assert results.json == directory.table("json").read_text()
-    assert results.overview in directory.table("md").read_text()
+    written = directory.table("md").read_text()
+    assert results.overview.partition("|\n\n")[2] in written
+    assert "sent per node | processor seconds" in results.overview
+    assert "processor seconds" not in written  # equal runs give equal files
 
 
 @pytest.mark.usefixtures("unrendered")
@@ -173,5 +176,5 @@ def test_a_log_that_ends_before_its_summary_is_named_but_stays_in_the_table(
     results = write_results(comparison, sampler_for_figure)
     [told] = results.damaged
     assert "the log ends after 40 of 41 iterations" in told
-    assert "| gossip | 7 |" in results.overview
+    assert "| gossip | 7   |" in results.overview
     assert results.paths == [*map(comparison.table, TABLES)]

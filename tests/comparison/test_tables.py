@@ -52,15 +52,15 @@ def rows(markdown, title):
     return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines]
 
 
-def test_the_pivot_has_algorithms_by_nodes(grid):
+def test_the_first_table_has_the_traffic_beside_the_scores(grid):
     header, _, *body = rows(to_markdown(read(grid)), "## FID at the end, on 500 samples")
-    assert header == ["", "n = 1", "n = 3"]
+    assert header == ["", "FID", "sent per node"]
     assert body == [
-        ["centralised", "40.5 (40 to 41)", ""],
-        ["gossip", "", "100, 1 diverged"],
-        ["fl-gan", "", "diverged"],
-        ["standalone", "", "not run"],
-        ["gossip-ind", "", "not finished"],
+        ["centralised", "40.5 (40 to 41)", "2.1 MB"],
+        ["gossip", "100, 1 diverged", "2.1 MB"],
+        ["fl-gan", "diverged", "2.1 MB"],
+        ["standalone", "not run", ""],
+        ["gossip-ind", "not finished", ""],
     ]
 
 
@@ -72,7 +72,7 @@ def test_a_median_says_how_many_seeds_it_is_without(comparison, add):
         add("gossip", 3, 3, fanout=fanout)
     text = to_markdown(read(comparison))
     told = "40, 1 not finished, 2 not run"
-    assert rows(text, "## FID at the end")[2] == ["gossip", "3", told, told]
+    assert rows(text, "## FID at the end")[2] == ["gossip", "1", told, "2.1 MB"]
     assert rows(text, "## By `fanout`, on 500 samples\n\nFID:")[2] == ["gossip", "3", told, told]
     assert rows(text, "## All figures")[2][3:5] == ["1 of 4", "40"]
 
@@ -167,9 +167,14 @@ def test_one_algorithm_of_one_size_is_told_by_what_varies(comparison, add):
             fid = 100.0 + 50 * (kind == "noise") + (rule == "median")
             add("gossip", 3, summary=summary(fid), kind=kind, rule=rule)
     text = overview(read(comparison))
-    header, _, *body = rows(text, "## FID at the end by `kind`, on 500 samples")
-    assert header == ["algorithm", "nodes", "`rule`", "none", "noise"]
-    assert body == [["gossip", "3", "mean", "100", "150"], ["gossip", "3", "median", "101", "151"]]
+    header, _, *body = rows(text, "## FID at the end, on 500 samples")
+    assert header == ["", "`kind`", "`rule`", "FID", "sent per node"]
+    assert [row[1:4] for row in body] == [
+        ["none", "mean", "100"],
+        ["none", "median", "101"],
+        ["noise", "mean", "150"],
+        ["noise", "median", "151"],
+    ]
     assert text.count("## ") == 1
 
 
@@ -203,7 +208,7 @@ def test_the_thorough_measurement_has_its_sample_size(comparison, add):
     }
     add("gossip", 3, summary=summary(40.0, quality={**quality, "nodes": ["0", "1", "2"]}))
     text = to_markdown(read(comparison))
-    assert rows(text, "## FID at the end, on 10,000 samples")[2] == ["gossip", "7"]
+    assert rows(text, "## FID at the end, on 10,000 samples")[2] == ["gossip", "7", "2.1 MB"]
     header, _, body, _ = rows(text, "## All figures at the end, on 10,000 samples")
     assert dict(zip(header, body, strict=True))["precision"] == "0.75"
     assert "in place of generated ones: FID 2." in text

@@ -274,6 +274,21 @@ class Pace:
         """Takes the iterations of a partner, so that a node that has fewer makes up for them."""
         self._front = iterations
 
+    def usual_rounds(self, claimed: int, rounds: int, iterations: int) -> int:
+        """Returns the most training, in usual rounds, behind networks of the round `claimed`.
+
+        The node itself has made `rounds` and `iterations`. With a number of iterations, its rounds
+        are as long as everybody's, so only later ones count at the limit. With a time limit all
+        do, since a machine that it has never heard of may be far faster.
+        """
+        usual, longest = self._settings.exchange_every, self._settings.round_max
+        if longest <= usual:
+            return claimed
+        if self.limit.is_set:
+            return max(claimed, rounds) * longest // usual
+        known = max(iterations, self.span.stop, self._front)
+        return (known + max(0, claimed - rounds - bool(self.span)) * longest) // usual
+
     def _is_valid(self, speed: Speed) -> bool:
         is_known = speed.iteration_s > 0 and speed.node != self._settings.identity.node
         return is_known and speed.round + _VALID_ROUNDS > self._rounds

@@ -11,6 +11,7 @@ networks.
 
 import math
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -68,7 +69,7 @@ class PeerMachine(Machine):
                  "_wants_scores", "_watch")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
-        super().__init__(settings, settings)
+        super().__init__(replace(settings, inspect=self._inspect), settings)
         self._settings, self._pace = settings, Pace(settings)
         self._time = TimeNews(self._core, settings, self._pace)
         self._trade = self._new_strategy()
@@ -655,6 +656,11 @@ class PeerMachine(Machine):
             self._ending.failed_gate(link.peer, reason)
         if self._watch:
             self._watch.failed_gate(link.peer, reason, self._next_round())
+
+    def _inspect(self, arrival: Arrival, round: int) -> str:
+        """Lets the gate allow for the training that was done, which grown rounds understate."""
+        age = self._pace.usual_rounds(arrival.round, round, self._iterations)
+        return self._settings.inspect(msgspec.structs.replace(arrival, round=age), round)
 
     def _unwanted(self, arrival: Arrival) -> str:
         """After its training, a node refuses networks whose sender relies on their being merged."""

@@ -81,7 +81,8 @@ def outages(
     """Samples all simulated faults (crashes, freezes, partitions, …) of a run, by start time.
 
     Outages of one kind and node never overlap. Only partitions affect a node before it joins or
-    after it has crashed for good.
+    after it has crashed for good. The nodes that hold data get the same faults with and without a
+    coordinator, which fails only if a file of sessions lists it.
 
     Args:
         nodes: all nodes. The first is never late, so that the run can begin.
@@ -92,8 +93,8 @@ def outages(
             sessions that overlap or end before they begin.
     """
     plan = _Plan(config, nodes, horizon_s)
-    planned = list(plan.partitions(stream(seed, EVERYONE, "outages")))
-    for place, node in enumerate(nodes):
+    planned = [*plan.partitions(stream(seed, EVERYONE, "outages")), *plan.of_coordinator()]
+    for place, node in enumerate(plan.nodes):
         rngs = stream(seed, node, "outages").spawn(len(KINDS))
         streams = dict(zip(KINDS, rngs, strict=True))
         planned += plan.of_node(node, iteration_s[node], streams, may_be_late=place > 0)
@@ -104,7 +105,7 @@ class _Plan:
     """Samples the times of one run's simulated faults, such as crashes and network partitions."""
 
     def __init__(self, config: VirtualConfig, nodes: Sequence[str], horizon_s: float) -> None:
-        self._config, self._nodes = config, nodes
+        self._config, self.nodes = config, [node for node in nodes if node != COORDINATOR]
         self._half_s, self._end_s = horizon_s / 2, max(0.0, horizon_s - config.calm_s)
         sessions = parsed(config.sessions, KEY)
         self._sessions = sessions if isinstance(sessions, Sessions) else None
@@ -112,13 +113,17 @@ class _Plan:
 
     def partitions(self, rng: np.random.Generator) -> Iterator[Outage]:
         """Yields the run's network partitions; each cuts off a random half of the nodes."""
-        half = len(self._nodes) // 2
+        half = len(self.nodes) // 2
         if half:
             config = self._config
             for span in self._poisson(config.partitions, config.partition_s, rng, 0.0):
-                places = rng.permutation(len(self._nodes))[:half].tolist()
-                side = [self._nodes[place] for place in places]
+                places = rng.permutation(len(self.nodes))[:half].tolist()
+                side = [self.nodes[place] for place in places]
                 yield self._outage("partition", side, span)
+
+    def of_coordinator(self) -> Iterator[Outage]:
+        spans = self._recorded(COORDINATOR, 0.0) if COORDINATOR in self._trace else ()
+        return (self._outage("absence", [COORDINATOR], span) for span in spans)
 
     def of_node(
         self,
@@ -225,8 +230,8 @@ def _trace(path: str, nodes: Sequence[str]) -> dict[str, list[Span]]:
     The result holds `(start, end)` times in seconds, by node.
     """
     rows = read_table(path, ("on_s", "off_s"), nodes, KEY)
-    gone_s = dict.fromkeys(nodes, 0.0)
-    absences: dict[str, list[Span]] = {node: [] for node in nodes}
+    gone_s = {row.node: 0.0 for row in rows}
+    absences: dict[str, list[Span]] = {node: [] for node in gone_s}
     for row in sorted(rows, key=lambda row: row.numbers):
         on_s, off_s = row.numbers
         if not 0 <= on_s < off_s:

@@ -21,6 +21,7 @@ from p2pgan.overlay.properties import iteration_times
 from p2pgan.text import table as tables
 from p2pgan.text.decoding import decode
 from p2pgan.text.table import Notation
+from p2pgan.types import COORDINATOR
 
 NODE = "node"
 """The column of the nodes' ids."""
@@ -47,7 +48,7 @@ def read_table(
     Args:
         path: the file.
         columns: the columns of numbers, beside `node`.
-        nodes: all nodes of the run; each must be in the file.
+        nodes: all nodes of the run; each must be in the file, but for a coordinator.
         key: the configuration's key that names the file.
     Returns:
         The rows in the order of the file.
@@ -55,8 +56,11 @@ def read_table(
         ConfigError: if the file cannot be read, has the wrong columns, a row of the wrong length, a
             value that is not a number, or an unknown or missing node.
     """
-    rows = list(_rows(_table(path, f"{key}: {path}"), columns, nodes))
-    named = {row.node for row in rows}
+    known = [*nodes, COORDINATOR]  # the same file serves the methods that have none
+    rows = [
+        row for row in _rows(_table(path, f"{key}: {path}"), columns, known) if row.node in nodes
+    ]
+    named = {COORDINATOR, *(row.node for row in rows)}
     missing = [node for node in nodes if node not in named]
     if missing:
         shown = ", ".join(f"`{node}`" for node in missing[:_NAMED])
@@ -171,11 +175,14 @@ def speeds(
 ) -> dict[str, float]:
     """Returns the relative speed of every node's machine, from `virtual.speeds`.
 
+    The nodes that hold data draw the same speeds with and without a coordinator, whose own is 1.
+
     Raises:
         ConfigError: if the speed file cannot be read, lists a node twice, has a speed that is not
             above 0, or does not match the run's nodes.
         OverlayError: if the speeds should come from `overlay`, and it has none or an invalid one.
     """
+    usual, drawing = dict.fromkeys(nodes, 1.0), [node for node in nodes if node != COORDINATOR]
     match parsed(config.speeds, KEY):
         case None:
             if overlay is None or not (times := iteration_times(overlay)):
@@ -184,12 +191,12 @@ def speeds(
                 node: config.iteration_s / times.get(node, config.iteration_s) for node in nodes
             }
         case Classes() as classes:
-            dealt = _dealt(classes, len(nodes))
-            return dict(zip(nodes, rng.permutation(dealt).tolist(), strict=True))
+            dealt = _dealt(classes, len(drawing))
+            return usual | dict(zip(drawing, rng.permutation(dealt).tolist(), strict=True))
         case Table(path):
             return _from_file(path, nodes)
         case distribution:
-            return {node: distribution.draw(rng) for node in nodes}
+            return usual | {node: distribution.draw(rng) for node in drawing}
 
 
 def iterations_s(config: VirtualConfig, speeds: Mapping[str, float]) -> dict[str, float]:
@@ -222,4 +229,4 @@ def _from_file(path: str, nodes: Sequence[str]) -> dict[str, float]:
         if speed <= 0:
             raise ConfigError(expected="a speed above 0", got=f"`{speed:g}`", at=row.at)
         by_node[row.node] = speed
-    return {node: by_node[node] for node in nodes}
+    return {node: by_node.get(node, 1.0) for node in nodes}

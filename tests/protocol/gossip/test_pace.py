@@ -1,5 +1,8 @@
 """In a timed run, rounds follow the fastest machine, however noisy the measurements are."""
 
+import math
+from dataclasses import replace
+
 import numpy as np
 import pytest
 
@@ -226,3 +229,20 @@ def test_a_node_that_has_timed_no_transfer_follows_the_others():
     assert (pace.proposal.length, pace.length(3, 500)) == (0, 10)
     pace.hear(Speed("C", 3, 0.01, 100))
     assert pace.length(3, 500) == 100
+
+
+def counted(**more):
+    """Returns the pace of a run with a number of iterations."""
+    return Pace(replace(pace_of(0, **more)._settings, limit_s=math.inf))
+
+
+def test_the_gate_allows_for_the_training_that_was_done():
+    pace = counted(round_max=8 * PERIOD)
+    assert pace.usual_rounds(10, rounds=10, iterations=10 * PERIOD) == 10  # no round has grown
+    assert pace.usual_rounds(10, rounds=10, iterations=30 * PERIOD) == 30
+    assert pace.usual_rounds(12, rounds=10, iterations=10 * PERIOD) == 10 + 2 * 8
+    assert counted().usual_rounds(12, rounds=10, iterations=10 * PERIOD) == 12
+
+
+def test_with_a_time_limit_the_gate_allows_for_a_machine_that_is_far_faster():
+    assert pace_of(0, round_max=8 * PERIOD).usual_rounds(10, rounds=10, iterations=10) == 80

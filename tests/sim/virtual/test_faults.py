@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
 from p2pgan.sim.virtual.faults import KINDS, outages
+from p2pgan.types import COORDINATOR
 
 HORIZON_S = 600.0
 
@@ -293,3 +294,19 @@ def test_late_nodes_join_in_the_first_half_and_have_no_outage_before():
 def test_all_outages_end_when_the_calm_begins():
     found = planned(2, pauses=600.0, pause_s=10_000.0, calm_s=200.0)
     assert [one.to_s for one in found] == [HORIZON_S - 200] * 2
+
+
+def test_a_coordinator_stays_up_and_its_workers_fail_as_peers_do():
+    nodes = [COORDINATOR, *names(5)]
+    found = outages(VirtualConfig(**EVERYTHING), nodes, HORIZON_S, dict.fromkeys(nodes, 0.1), 0)
+    assert found == planned(**EVERYTHING)
+
+
+def test_a_coordinator_goes_offline_if_the_sessions_list_it(tmp_path):
+    (table := tmp_path / "sessions.csv").write_text(
+        f"node,on_s,off_s\n0,0,600\n{COORDINATOR},0,10\n{COORDINATOR},20,600\n"
+    )
+    config, nodes = VirtualConfig(sessions=f"file:{table}"), [COORDINATOR, "0"]
+    found = outages(config, nodes, HORIZON_S, dict.fromkeys(nodes, 0.1), 0)
+    assert spans(found, "absence", COORDINATOR) == [(10.0, 20.0)]
+    assert not planned(1, sessions=f"file:{table}")  # the same file serves gossip
