@@ -15,6 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.config.scorers import TESTS_MIN
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.latents import IMAGES_AT_ONCE, asked_classes, even_latents, generated, owners
@@ -31,6 +32,9 @@ _SCORES_KEPT: Final = 256
 
 Generators = Mapping[str, Tensor]
 """Flat weights by node. Several generators pool their samples, in equal shares."""
+
+_UNJUDGED_SAMPLES: Final = 32
+"""The images of a score that has too few test images to judge, and only shows a divergence."""
 
 
 class Draws:
@@ -60,6 +64,8 @@ class Draws:
         more draws keeps that score.
         """
         key, samples = self._key(generators), count or self._plan.config.score.samples
+        if shared is None and real.samples < min(TESTS_MIN, samples):
+            samples = min(samples, _UNJUDGED_SAMPLES)
 
         def measure() -> Scores:
             each = [self._activated(generators, key, samples, draw) for draw in range(draws)]

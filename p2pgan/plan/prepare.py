@@ -115,6 +115,6 @@ def _tell_of_sharing(plan: LoadedPlan, say: Say, *, is_alone: bool) -> None:
             who = "this node" if is_alone else f"`{node}`"
             say(
                 f"{who} has {len(plan.tests[node])} test images, too few to share statistics "
-                f"of them ({sums.images_min(features)} at least); `FID (all)` is computed "
-                "only if three other sites have enough"
+                f"of them alone; `FID (all)` needs three sites, and about "
+                f"{sums.images_min(features)} test images without those of the largest"
             )

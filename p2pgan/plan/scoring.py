@@ -152,7 +152,9 @@ class Scoring:
         mixed, uncertainty = of(vector_P, shared), scores.uncertainty
         if uncertainty and mixed.uncertainty:
             uncertainty = structs.replace(uncertainty, margin_all=mixed.uncertainty.margin_all)
-        return replace(scores, fid_all=mixed.fid_all, uncertainty=uncertainty)
+        return replace(
+            scores, fid_all=mixed.fid_all, samples=mixed.samples, uncertainty=uncertainty
+        )
 
     def _real_for(self, node: str, shared: Reference | None) -> Reference:
         return shared if shared and not self.can_score else self.reference_of(node)
