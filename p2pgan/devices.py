@@ -3,7 +3,6 @@
 import numpy as np
 import torch
 from torch import Tensor
-from torch.nn import functional
 
 
 def to_device(values: np.ndarray | Tensor, device: torch.device) -> Tensor:
@@ -34,18 +33,14 @@ def in_float64(values: Tensor) -> Tensor:
     return beside_float64(values).double()
 
 
-def resized(images_BCHW: Tensor, side: int) -> Tensor:
-    """Resizes square images bilinearly, with antialiasing if they shrink.
+def matrix_power(covariances: Tensor, exponent: float, *, floor: float) -> Tensor:
+    """Raises covariances `(..., N, N)` to a power, with their eigenvalues at least the `floor`.
 
-    Apple's GPU lacks the gradient of antialiasing, so it multiplies by the filter's matrix.
+    Entries that are no numbers count as 0. They come from a diverged run, which its guards notice.
     """
-    before = images_BCHW.shape[-1]
-    if side >= before or images_BCHW.device.type != "mps":
-        return functional.interpolate(images_BCHW, side, mode="bilinear", antialias=side < before)
-    identity = torch.eye(before)[None, None]
-    filter_WS = functional.interpolate(identity, (before, side), mode="bilinear", antialias=True)
-    filter_WS = filter_WS[0, 0].to(images_BCHW)
-    return filter_WS.T @ images_BCHW @ filter_WS
+    values, axes = torch.linalg.eigh(beside_float64(covariances).nan_to_num(0, 0, 0))
+    powers: Tensor = axes * values.clamp(min=floor)[..., None, :] ** exponent @ axes.mT
+    return to_device(powers, covariances.device)
 
 
 def wait_for(device: torch.device) -> None:

@@ -19,6 +19,7 @@ from torch.multiprocessing.reductions import StorageWeakRef
 from torch.overrides import TorchFunctionMode
 from torch.utils._pytree import tree_map
 
+from p2pgan.gan import graphs
 from p2pgan.plan import device_check
 
 SHAPE_ONLY = ("view_as", "expand_as", "reshape_as", "_has_compatible_shallow_copy_type")
@@ -61,7 +62,7 @@ class Gpu(TorchFunctionMode):
         """`defect` gets the name and the result of each call on the GPU, and returns the result."""
         super().__init__()
         self.device, self._defect = torch.device(kind, 0), defect
-        self.waits, self.faults = 0, []
+        self.waits, self.replays, self.faults = 0, 0, []
 
     def holds(self, tensor):
         known = self.memories.get(_memory(tensor)._cdata)
@@ -78,6 +79,22 @@ class Gpu(TorchFunctionMode):
         """Faults are also kept, because the package turns some exceptions into its own."""
         self.faults.append(why + "\n" + "".join(traceback.format_stack(limit=7)[:-2]))
         raise DeviceError(why)
+
+    def recorded(self, work, *_):
+        """Stands in for a CUDA graph. The first replay is the call that recording has made."""
+        waits, result = self.waits, work()
+        if self.waits > waits:
+            self.refuse("a recorded function waits for the GPU")
+
+        def replay():
+            self.replays += 1
+            for own, new in zip(_tensors(result), _tensors(work()), strict=True):
+                with torch.inference_mode():
+                    own.copy_(new)
+
+        kernels = mock.Mock()
+        kernels.replay = lambda: setattr(kernels, "replay", replay)
+        return kernels, result
 
     def __torch_function__(self, func, types, args=(), kwargs=None):
         name, kwargs = getattr(func, "__name__", ""), kwargs or {}
@@ -184,4 +201,6 @@ def stand_in(kind="cuda", *, defect=None, cards=1, is_checked=False):
         if not is_checked:
             stack.enter_context(mock.patch.object(device_check, "fault_of", return_value=""))
             stack.enter_context(mock.patch.object(device_check, "with_room", lambda plan, _: plan))
-        yield stack.enter_context(Gpu(kind, defect))
+        gpu = Gpu(kind, defect)
+        stack.enter_context(mock.patch.object(graphs, "_recorded", gpu.recorded))
+        yield stack.enter_context(gpu)

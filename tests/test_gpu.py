@@ -11,7 +11,6 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
-from p2pgan.devices import resized
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.images.example_sites import drawn_shapes
 from p2pgan.images.joint.site_table import SiteTable
@@ -133,19 +132,6 @@ def test_the_stand_in_for_apples_gpu_refuses_what_that_lacks(fault):
         fault(torch.ones(1, 1, 4, 4).to("mps"))
 
 
-@pytest.mark.always
-@pytest.mark.parametrize(("before", "side"), [(8, 3), (128, 70), (17, 16), (5, 9)])
-def test_apples_gpu_resizes_as_the_cpu_does(before, side):
-    def with_gradient(device):
-        given = images(before)[:2].to(device).requires_grad_()
-        made = resized(given, side)
-        return made.cpu(), torch.autograd.grad(made.square().sum(), given)[0].cpu()
-
-    with stand_in("mps"):
-        there = with_gradient("mps")
-    torch.testing.assert_close(there, with_gradient("cpu"))
-
-
 ON_APPLE = {
     **FEATURES,
     **{
@@ -236,6 +222,32 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
     assert starts[4] - starts[2] <= 2 * (5 + 2) + 2  # a round of both nodes and their guards
     saved = Run.open(run.path)
     assert SiteTable.of(saved.checkpoint("0").generator, saved.model.sites).iterations() == 16
+
+
+@pytest.mark.usefixtures("pretrained", "rough_site_models")
+def test_replayed_kernels_train_the_default_model_as_started_ones_do(gpu, monkeypatch):
+    """The stand-in replays a function as it was recorded, on the tensors that it had then."""
+    for name, value in {
+        "step.WARM_UP": 2,
+        "critic.START": 8,
+        "critic._VIEWS": 16,
+        "critic._RAMP": 6,
+        "critic._REFRESH": 4,
+        "critic.LONG_MEMORY": 2,
+        "shampoo._EARLY_STEPS": 2,
+        "shampoo.SETTLED": 3,
+        "descent.SETTLED": 3,
+        "descent._HASTY_STEPS": 3,
+    }.items():
+        monkeypatch.setattr(f"p2pgan.images.joint.{name}", value)
+    given = {"model": "joint-16-gray", "data": images(), "score": UNTRAINED, "batch_size": 2}
+    given |= {"iterations": 24, "exchange_every": 4, "algorithm": "centralised", "nodes": 1}
+    samples = []
+    for calls in (10**6, 2):
+        monkeypatch.setattr("p2pgan.gan.graphs._CALLS_MIN", calls)
+        samples.append(p2pgan.simulate(**SMALL | given).sample(2, seed=0))
+    assert gpu.replays > 30
+    assert samples[0].equal(samples[1])
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.serialisation import packed, unpacked
-from p2pgan.images.joint import critic, transport
+from p2pgan.images.joint import critic
 from p2pgan.images.joint import step as joint_step
 from p2pgan.images.joint.lanes import Lanes
 from p2pgan.images.joint.momentum import outer_share
@@ -67,7 +67,7 @@ def early_critic(monkeypatch):
     settings = {"START": 8, "_VIEWS": 16, "_PART": 2, "_RAMP": 1}
     for name, value in settings.items():
         monkeypatch.setattr(critic, name, value)
-    monkeypatch.setattr(transport, "_REFRESH", 5)
+    monkeypatch.setattr(critic, "_REFRESH", 5)
     monkeypatch.setattr(joint_step, "WARM_UP", 3)
 
 

@@ -69,8 +69,7 @@ class Attacker:
             self._all_MD[self._asked],
             torch.from_numpy(labels[self._asked]).long(),
         )
-        centered = torch.tensor([0.0, 0.5, 0.5] * 2).view(6, 1, 1)
-        self._features = [one.float() for one in self._site.seen(self.real, iter(centered))]
+        self._features = [one.float() for one in self._site.whitened(self._site.sight(self.real))]
         self._noise = torch.randn(len(self._asked), self._site.generator.NOISE)
 
     def by_profile(self) -> Tensor:

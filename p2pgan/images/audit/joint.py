@@ -242,17 +242,16 @@ class JointAuditor:
         self, heads: nn.Module, real: Described, masks: ImagesU8 | None, places: np.ndarray
     ) -> list[Tensor]:
         """Returns what the heads are given for some images: feature maps, and then their codes."""
-        centered = torch.tensor([0.0, 0.5, 0.5] * 2).view(6, 1, 1)
         examples, seen = self._examples, []
         for first in range(0, len(places), _AT_ONCE):
             batch = slice(first, first + _AT_ONCE)
-            sight = examples.sight(Described._make(one[batch] for one in real), iter(centered))
+            sight = examples.sight(Described._make(one[batch] for one in real))
             features = examples.whitened(sight)
             if masks is not None and examples.recipe.judges_masks:
                 masks_BHW = torch.from_numpy(masks[places[batch]]).long()
                 with arithmetic(self._config.train.precision, examples.device):
                     _, views = segmented(heads, sight, masks_BHW)
-                    features = with_masks(examples.generator, features, views, sight.orientation)
+                    features = with_masks(examples.generator, features, views, sight.view)
             seen.append(features)
         codes = torch.cat([real.descriptions_BD, self._examples.generator.code(real.labels_B)], 1)
         return [*(torch.cat(maps).float() for maps in zip(*seen, strict=True)), codes]

@@ -28,9 +28,9 @@ from torch import Tensor
 from torch.nn import functional
 
 from p2pgan.devices import to_device
-from p2pgan.images.joint.features import VIEW
 from p2pgan.images.joint.layouts import Kind, described
 from p2pgan.images.joint.networks import JointGenerator
+from p2pgan.images.joint.views import VIEW
 from p2pgan.pixels import to_float
 
 Stages = Callable[[Sequence[Tensor]], list[Tensor]]

@@ -17,10 +17,11 @@ import torch
 from torch import Tensor
 
 from p2pgan.devices import to_device
+from p2pgan.gan.graphs import Graphs
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring.dino import Dino
 from p2pgan.images.joint.examples import Examples
-from p2pgan.images.joint.transport import Moments, Transport
+from p2pgan.images.joint.transport import LONG_MEMORY, Moments, Transport, refresh
 from p2pgan.pixels import to_float
 
 SIDE: Final = 70
@@ -45,6 +46,9 @@ more, scans become less useful, and with less, photographs gain less."""
 
 _RAMP: Final = 480
 """The images within which the strength rises from 0, while the running Gaussians settle."""
+
+_REFRESH: Final = 144
+"""The images after which the transport is computed again, which takes an eigendecomposition."""
 
 _VIEWS, _AT_ONCE = 1024, 16
 """About how many views of real images are described, and how many of them in one call."""
@@ -87,6 +91,7 @@ class Glance(NamedTuple):
     """Their classes, numbered among those that have a mean."""
     uniforms_B3: Tensor
     """The zoom and the shifts of each one's view."""
+    strength: Tensor
 
 
 class Sighting(NamedTuple):
@@ -117,6 +122,7 @@ class Critic:
         self._studied = self._seen = 0
         """How many views of real images there has been time for, and of generated ones."""
         self._transports = [Transport() for _ in (*TAPS, *TAPS[-2:])]
+        self._graphs = Graphs()
         self._examples: Examples | None = None
         self._pieces: list[tuple[int, np.ndarray]] = []
         """The real images that are not yet described, each piece with its first view's number."""
@@ -166,7 +172,11 @@ class Critic:
         if self._examples is None or self._pieces or not len(places):
             return None
         classes_B = self._classes(labels[places])
-        return Glance(to_device(places, classes_B.device), classes_B, self._uniforms(rng, places))
+        device, strength = classes_B.device, _STRENGTH * min(1, self._seen / _RAMP)
+        uniforms_B3 = self._uniforms(rng, places)
+        return Glance(
+            to_device(places, device), classes_B, uniforms_B3, uniforms_B3.new_full((), strength)
+        )
 
     def attached(self, images_BCHW: Tensor, glance: Glance) -> tuple[Tensor, Sighting]:
         """Returns the images, whose gradient from the other losses gets the critic's added."""
@@ -177,7 +187,7 @@ class Critic:
         pairs = zip(self._transports, sighting.tokens, strict=True)
         misses = [transport.gradient(one, glance.classes_B) for transport, one in pairs]
         (own,) = torch.autograd.grad(tokens, chosen, misses)
-        strength = _STRENGTH * min(1, self._seen / _RAMP)
+        strength = glance.strength
         # The sum is about as long as before, so that the losses which bypass the images keep up.
         shrinkage = (1 + strength**2 * len(chosen) / len(images_BCHW)) ** -0.5
 
@@ -192,9 +202,20 @@ class Critic:
     @torch.inference_mode()
     def note(self, sighting: Sighting) -> None:
         """Updates the running Gaussians of the generated images."""
-        for transport, tokens in zip(self._transports, sighting.tokens, strict=True):
-            transport.follow(tokens, sighting.classes_B, self._seen)
-        self._seen += len(sighting.classes_B)
+        before, self._seen = self._seen, self._seen + len(sighting.classes_B)
+        seen = min(before, LONG_MEMORY)
+
+        def follow(sighting: Sighting) -> None:
+            for transport, tokens in zip(self._transports, sighting.tokens, strict=True):
+                transport.follow(tokens, sighting.classes_B, seen)
+
+        self._graphs.run(follow, sighting, self.tensors(), seen)
+        if before // _REFRESH < self._seen // _REFRESH:
+            refresh(self._transports)
+
+    def tensors(self) -> list[Tensor]:
+        """Returns all Gaussians, real and generated."""
+        return [tensor for transport in self._transports for tensor in transport.tensors()]
 
     def _classes(self, labels: np.ndarray) -> Tensor:
         assert self._examples is not None

@@ -11,11 +11,19 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan.gan.graphs import Graphs
 from p2pgan.gan.modules.state import Entry
 from p2pgan.images.joint.lanes import Lanes
 from p2pgan.images.joint.networks import JointGenerator, Weights
 from p2pgan.images.joint.prior.flow import Regression
-from p2pgan.images.joint.shampoo import RmsProp, Shampoo, step_all
+from p2pgan.images.joint.shampoo import (
+    SETTLED,
+    RmsProp,
+    Shampoo,
+    is_observed,
+    is_refreshed,
+    step_all,
+)
 
 _PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
 """The factor on the prior's learning rate at a site's start, and the steps within which it falls to
@@ -74,6 +82,7 @@ class Descent:
         self.change_P = torch.zeros(sum(slot.size for slot in self._slots), device=device)
         """The last step."""
         self._names = [entry.names[0].rpartition(".")[2] for entry in entries]
+        self._graphs = Graphs()
         self._changes = self.views(self.change_P)
         self._optimizers = [
             _optimizer(name)(change)
@@ -100,13 +109,13 @@ class Descent:
         decay: Decay | None = None,
     ) -> None:
         """Moves the `tensors` against their gradients, each step times the `factor` of its name."""
-
         self.steps += 1
         haste = max(1.0, _PRIOR_HASTE * (1 - self.steps / _HASTY_STEPS))
         rates = [rate * haste if name.startswith("prior") else rate for name in self._names]
+        factors = tuple(factor(name) if factor else 1 for name in self._names)
 
         @torch.inference_mode()
-        def of_lane(own: slice) -> None:
+        def of_lane(own: slice, gradients: Sequence[Tensor]) -> None:
             names, changes = self._names[own], self._changes[own]
             wanted = [
                 _BLURRED_DECAY * tensor if name == "sketch" else gradient
@@ -118,12 +127,20 @@ class Descent:
             if decay:
                 for change, name, tensor in zip(changes, names, tensors[own], strict=True):
                     decay.add_to(change, name, tensor, rate)
-            factors = [factor(name) if factor else 1 for name in names]
-            if scaled := [one for one, times in zip(changes, factors, strict=True) if times != 1]:
-                torch._foreach_mul_(scaled, [times for times in factors if times != 1])
+            scaled = [pair for pair in zip(changes, factors[own], strict=True) if pair[1] != 1]
+            if scaled:
+                torch._foreach_mul_([one for one, _ in scaled], [times for _, times in scaled])
             torch._foreach_add_([*tensors[own]], changes)
 
-        lanes.run([partial(of_lane, slice(lane, None, lanes.width)) for lane in range(lanes.width)])
+        def of_all(gradients: Sequence[Tensor]) -> None:
+            parts = (slice(lane, None, lanes.width) for lane in range(lanes.width))
+            lanes.run([partial(of_lane, own, gradients) for own in parts])
+
+        if self.steps < SETTLED or is_refreshed(self.steps):
+            of_all(gradients)
+        else:
+            settings = is_observed(self.steps), rate, factors, decay
+            self._graphs.run(of_all, [*gradients], tensors, settings)
 
     @torch.no_grad()
     def add(self, tensors: Sequence[Tensor], change_P: Tensor) -> None:

@@ -9,10 +9,10 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.images.joint.features import VIEW, views_of
 from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.images.joint.prior.frames import Frames
 from p2pgan.images.joint.prior.sharing import shared_size
+from p2pgan.images.joint.views import VIEW, crops_of
 
 _NARROW_HEADS: Final = {64: (32, 32, 32), 128: (64, 64), 256: (256,)}
 """The widths of the head on each stage of the frozen network, by that stage's width."""
@@ -31,7 +31,7 @@ class JointDiscriminator(nn.Module):
     def __init__(self, generator: JointGenerator) -> None:
         super().__init__()
         channels, mask_labels = generator.channels, generator.mask_labels
-        views, code = views_of(generator.side), generator.described + generator.CODE
+        views, code = crops_of(generator.side), generator.described + generator.CODE
         of_view = [*_NARROW_HEADS.items()]
         self.heads = nn.ModuleList(Head(widths, code, inputs) for inputs, widths in of_view * views)
         if mask_labels:

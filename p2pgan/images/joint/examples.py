@@ -3,8 +3,7 @@
 Shape letters: B batch, D description, G clusters, K classes, M images, L mask labels.
 """
 
-import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple
@@ -17,7 +16,7 @@ from p2pgan.devices import to_device
 from p2pgan.images.joint.conditioning import Describer, Stages, mask_columns, standardized
 from p2pgan.images.joint.disagreement import Classes, Summary
 from p2pgan.images.joint.discriminator import pointwise
-from p2pgan.images.joint.features import augmented, fitted_whitening, views_of
+from p2pgan.images.joint.features import fitted_whitening
 from p2pgan.images.joint.layouts import Kind, kind_of, matching
 from p2pgan.images.joint.losses import Look
 from p2pgan.images.joint.networks import JointGenerator
@@ -29,6 +28,7 @@ from p2pgan.images.joint.prior.profiles import Cluster, Profile, profile_of
 from p2pgan.images.joint.rates import looseness_of, softness_of
 from p2pgan.images.joint.recipe import BASIC, Recipe
 from p2pgan.images.joint.site_table import ClassMeans, class_means_of
+from p2pgan.images.joint.views import CENTERED, View
 from p2pgan.pixels import to_float
 
 _CLUSTERED_MAX, _CLUSTERED_OF_CLASS_MIN = 1024, 64
@@ -42,35 +42,26 @@ _SCALE_FLOOR: Final = 0.05
 """The least spread, for each value of a layout, that a site's images are taken to have."""
 
 
-def oriented(images: Tensor, orientation: int) -> Tensor:
-    """Returns images in one of the eight symmetries of a square, of which 0 changes nothing."""
-    is_mirrored, quarter_turns = divmod(orientation, 4)
-    return (images.flip(3) if is_mirrored else images).rot90(quarter_turns, (2, 3))
-
-
 class Sight(NamedTuple):
     """How the frozen network has seen a batch."""
 
-    views: Sequence[Tensor]
-    """The standardized images, zoomed and shifted by the `uniforms`, and upright."""
+    crops: Sequence[Tensor]
+    """The standardized images, zoomed and shifted, and upright."""
     tone: tuple[Tensor, Tensor]
-    uniforms: Sequence[Tensor]
-    orientation: int
+    view: View
     maps: Sequence[Tensor]
-    """The maps of each stage for each view, in that orientation."""
+    """The maps of each stage for each crop, in the view's orientation."""
 
     def pixels(self) -> list[Tensor]:
-        """Returns each view with its color and contrast, followed by its standardized channels."""
+        """Returns each crop with its color and contrast, followed by its standardized channels."""
         color, contrast = self.tone
         gain = contrast / JointGenerator.CONTRAST
-        return [torch.cat([color + gain * view, 2 * view], 1).detach() for view in self.views]
+        return [torch.cat([color + gain * crop, 2 * crop], 1).detach() for crop in self.crops]
 
     def upright_stages(self) -> list[list[Tensor]]:
-        """Returns the maps of each view, turned back so that they lie on its pixels."""
-        is_mirrored, quarter_turns = divmod(self.orientation, 4)
-        maps = [one.detach().rot90(-quarter_turns, (2, 3)) for one in self.maps]
-        maps = [one.flip(3) if is_mirrored else one for one in maps]
-        stages = len(maps) // len(self.views)
+        """Returns the maps of each crop, turned back so that they lie on its pixels."""
+        maps = [self.view.upright(one.detach()) for one in self.maps]
+        stages = len(maps) // len(self.crops)
         return [maps[first : first + stages] for first in range(0, len(maps), stages)]
 
 
@@ -113,6 +104,10 @@ class Examples:
         known = np.unique(labels).tolist() if self.pools else []
         counts = {label: len(np.unique(self.patients[labels == label])) for label in known}
         return {label: count / self.least for label, count in counts.items() if count < self.least}
+
+    @cached_property
+    def patient_count(self) -> int:
+        return len(np.unique(self.patients))
 
     @cached_property
     def sizes_K1(self) -> Tensor:
@@ -260,7 +255,7 @@ class Examples:
         softness = softness_of(self.generator, variances_GD.new_tensor(chances_G) @ variances_GD)
         if not softness:
             return softness
-        count = min(_COMPARED_MAX, len(np.unique(self.patients)))
+        count = min(_COMPARED_MAX, self.patient_count)
         images = torch.from_numpy(to_float(self.images[self._compared(count)]))
         return min(softness, looseness_of(images))
 
@@ -313,19 +308,19 @@ class Examples:
             to_device(self.labels[indices], self.device).long(),
         )
 
-    def seen(
-        self, batch: Described, uniforms: Iterator[Tensor], orientation: int = 0
-    ) -> list[Tensor]:
-        """Returns the whitened features of a batch, zoomed and shifted by the next `uniforms`."""
-        return self.whitened(self.sight(batch, uniforms, orientation))
+    def drawn_view(self, rng: np.random.Generator) -> View:
+        """Draws the zoom, the shifts and the orientation of a batch."""
+        uniforms = rng.random(6, np.float32).tolist()
+        uniforms[0] = max(0, 2 * uniforms[0] - 1)  # zooming blurs, so half go without
+        orientation = int(rng.choice(self.recipe.orientations))
+        return View.of(self.generator.side, uniforms, orientation, self.device)
 
-    def sight(self, batch: Described, uniforms: Iterator[Tensor], orientation: int = 0) -> Sight:
-        """Shows a batch to the frozen network, zoomed and shifted by the next `uniforms`."""
+    def sight(self, batch: Described, view: View | None = None) -> Sight:
+        """Shows a batch to the frozen network, by default upright and without zoom or shift."""
+        view = view or View.of(self.generator.side, CENTERED, 0, self.device)
         tone = self.generator.tone(batch.descriptions_BD)
-        taken = [*itertools.islice(uniforms, 3 * views_of(self.generator.side))]
-        views = [one[0] for one in augmented(standardized(batch.images, tone)[None], iter(taken))]
-        maps = self.stages([oriented(view, orientation) for view in views])
-        return Sight(views, tone, taken, orientation, maps)
+        crops = view.cropped(standardized(batch.images, tone))
+        return Sight(crops, tone, view, self.stages([*map(view.oriented, crops)]))
 
     def whitened(self, sight: Sight) -> list[Tensor]:
         pairs = zip(sight.maps, self._whitening, strict=True)
@@ -336,15 +331,13 @@ class Examples:
 
     @cached_property
     def _whitening(self) -> list[tuple[Tensor, Tensor]]:
-        orientations = itertools.cycle(self.recipe.orientations)
-
-        def features(views: Sequence[Tensor]) -> list[Tensor]:
-            orientation = next(orientations)
-            return self.stages([oriented(standardized(view), orientation) for view in views])
+        def stages(crops: Sequence[Tensor]) -> list[Tensor]:
+            return self.stages([*map(standardized, crops)])
 
         # A shard may be sorted by class, and no class should be seen in one orientation only.
         shuffled = np.random.default_rng(0).permutation(self.shard)
-        return fitted_whitening(features, self.images, shuffled, self.device)
+        orientations = self.recipe.orientations
+        return fitted_whitening(stages, self.images, shuffled, orientations, self.device)
 
     @cached_property
     def scales(self) -> list[float]:
@@ -352,6 +345,5 @@ class Examples:
         batch = self._described(
             self.shard[np.linspace(0, len(self.shard) - 1, _AT_ONCE, dtype=int)]
         )
-        centered = itertools.cycle(torch.tensor([0.0, 0.5, 0.5]).view(3, 1, 1))
-        layouts = self.look(batch, self.seen(batch, centered)).layouts
+        layouts = self.look(batch, self.whitened(self.sight(batch))).layouts
         return [float((one.var(0) + _SCALE_FLOOR**2).sum().sqrt()) for one in layouts]

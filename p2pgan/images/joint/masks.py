@@ -19,10 +19,10 @@ from torch.nn import functional
 
 from p2pgan.config.image_form import LABELS_MAX, VOID
 from p2pgan.gan.scoring.utility import overlap_loss
-from p2pgan.images.joint.examples import Sight, oriented
-from p2pgan.images.joint.features import augmented
+from p2pgan.images.joint.examples import Sight
 from p2pgan.images.joint.losses import pooled
 from p2pgan.images.joint.networks import JointGenerator
+from p2pgan.images.joint.views import View
 
 UNSEEN: Final = VOID
 """The label of the pixels that lie outside all views. Like void ones, they count in no loss."""
@@ -48,7 +48,7 @@ def segmented(judge: nn.Module, real: Sight, masks_BHW: Tensor) -> tuple[Tensor,
     Void pixels get the segmenters' guess there, since the heads would take them for background.
     """
     logits = _logits(judge, real)
-    wanted = _views(_one_hot(masks_BHW, logits[0].shape[1]), real)
+    wanted = real.view.cropped(_one_hot(masks_BHW, logits[0].shape[1]))
     pairs = zip(wanted, map(_likeliest, logits), strict=True)
     filled = [known + (1 - known.sum(1, keepdim=True)) * guess for known, guess in pairs]
     return torch.stack([*map(overlap_loss, logits, wanted, strict=True)]).sum(), filled
@@ -57,19 +57,19 @@ def segmented(judge: nn.Module, real: Sight, masks_BHW: Tensor) -> tuple[Tensor,
 def generated_views(logits: Tensor, fake: Sight) -> Sequence[Tensor]:
     """Returns generated masks in each view, as sharp as real ones but with a softmax's gradient."""
     chances = logits.softmax(1)
-    return _views(_likeliest(logits) + (chances - chances.detach()), fake)
+    return fake.view.cropped(_likeliest(logits) + (chances - chances.detach()))
 
 
 def with_masks(
-    generator: JointGenerator, features: Sequence[Tensor], views: Sequence[Tensor], orientation: int
+    generator: JointGenerator, features: Sequence[Tensor], crops: Sequence[Tensor], view: View
 ) -> list[Tensor]:
-    """Returns features in which the masks of each view replace the first maps of every stage.
+    """Returns features in which the masks of each crop replace the first maps of every stage.
 
     All labels share those maps, each with its own signs, so the heads need no further weights.
     """
-    signs = _GAIN * generator.constant(_SIGNS[: generator.mask_labels], views[0])[..., None, None]
-    labels = [oriented(view[:, 1:], orientation) for view in views]
-    stages, joined = len(features) // len(views), []
+    signs = _GAIN * generator.constant(_SIGNS[: generator.mask_labels], crops[0])[..., None, None]
+    labels = [view.oriented(crop[:, 1:]) for crop in crops]
+    stages, joined = len(features) // len(crops), []
     for place, maps in enumerate(features):
         cells = pooled(labels[place // stages], _CELLS * maps.shape[3])
         shown = (functional.pixel_unshuffle(cells[:, :, None], _CELLS) * signs).sum(1)
@@ -77,26 +77,26 @@ def with_masks(
     return joined
 
 
-def fitting_masks(judge: nn.Module, fake: Sight, side: int) -> Tensor:
-    """Returns the masks `(B, H, W)` that the segmenters find in images with this `side`."""
+def fitting_masks(judge: nn.Module, fake: Sight) -> Tensor:
+    """Returns the masks `(B, H, W)` that the segmenters find in a batch of images."""
     with torch.no_grad():
         chances = [own.softmax(1) for own in _logits(judge, fake)]
-    # A view is linear in its image, so its gradient carries each pixel back to where it came from.
-    canvas = chances[0].new_zeros(*chances[0].shape[:2], side, side).requires_grad_()
-    votes = torch.zeros_like(canvas)
-    for view, own in zip(_views(canvas, fake), chances, strict=True):
-        (back,) = torch.autograd.grad(view, canvas, own, retain_graph=True)
-        votes += back / back.sum(1, keepdim=True).clamp(min=1e-6)
+    # A crop is linear in its image, so its transpose carries each pixel back to where it came from.
+    votes = chances[0].new_zeros(())
+    with torch.autocast(votes.device.type, enabled=False):
+        for (down, across), own in zip(fake.view.crops_N2VH, chances, strict=True):
+            back = down.T @ own @ across
+            votes = votes + back / back.sum(1, keepdim=True).clamp(min=1e-6)
     most, masks_BHW = votes.max(1)
     return masks_BHW.masked_fill(most <= 0, UNSEEN)
 
 
 def wanted_masks(judge: nn.Module, fake: Sight, painted_BHW: Tensor) -> Tensor:
     """Returns the masks that the first images were painted from, and those that fit the rest."""
-    count, side, _ = painted_BHW.shape
-    if count == len(fake.views[0]):
+    count = len(painted_BHW)
+    if count == len(fake.crops[0]):
         return painted_BHW
-    return torch.cat([painted_BHW, fitting_masks(judge, fake, side)[count:]])
+    return torch.cat([painted_BHW, fitting_masks(judge, fake)[count:]])
 
 
 def misfit(logits: Tensor, masks_BHW: Tensor) -> Tensor:
@@ -120,7 +120,3 @@ def _logits(judge: nn.Module, sight: Sight) -> list[Tensor]:
     color, contrast = sight.tone
     tone = torch.cat([3 * color, 1 + contrast.log() / 2], 1).flatten(1)
     return [segmenter(pixels, stages, tone) for segmenter, pixels, stages in inputs]
-
-
-def _views(maps: Tensor, sight: Sight) -> Sequence[Tensor]:
-    return [view[0] for view in augmented(maps[None], iter(sight.uniforms))]

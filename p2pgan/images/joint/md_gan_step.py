@@ -40,7 +40,7 @@ from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.images.joint.prior.flow import Flow, normal, prior_loss
 from p2pgan.images.joint.replay import Attendance, Teacher
 from p2pgan.images.joint.site_table import ClassMeans, SiteTable, are_alike, class_means_of
-from p2pgan.images.joint.step import descended, drawn_view, judged
+from p2pgan.images.joint.step import descended, judged
 from p2pgan.images.joint.tuned import TunedGenerator
 
 FLOW_POINTS: Final = 32
@@ -143,8 +143,8 @@ class JointCritic:
         """Returns the discriminator's losses, the decoder's, and any masks that fit the batch."""
         examples, losses = self.examples, {"description": self._misfit(fake)}
         real, masks_BHW = examples.batch(examples.drawn(self.rng, len(fake.images)))
-        uniforms, orientation = drawn_view(self.rng, examples.recipe)
-        sights = [examples.sight(one, iter(uniforms), orientation) for one in (real, fake)]
+        view = examples.drawn_view(self.rng)
+        sights = [examples.sight(one, view) for one in (real, fake)]
         # The heads could tell a requested description from a real one without seeing the image.
         shown = [
             one._replace(descriptions_BD=examples.clusters.nearest_means(*one[1:]))
@@ -156,7 +156,7 @@ class JointCritic:
             if masks_BHW is None:
                 return [loss_d], losses, None
             of_segmenters = masks.segmenting_loss(judge.module, sights[0], masks_BHW)
-            fitting_BHW = masks.fitting_masks(judge.module, sights[1], examples.generator.side)
+            fitting_BHW = masks.fitting_masks(judge.module, sights[1])
         return [loss_d, of_segmenters], losses, fitting_BHW
 
 

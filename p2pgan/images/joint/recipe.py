@@ -16,15 +16,12 @@ class Recipe:
     weights: Mapping[str, float]
     """The weight of each loss that applies."""
     orientations: tuple[int, ...]
-    """The frozen network sees each batch in one of these, drawn at random (`examples.oriented`).
+    """The frozen network sees each batch in one of these, drawn at random (`views.View`).
 
     A pattern that fools that network in one orientation seldom does so in all. Upright is the most
     frequent, since the discriminator could otherwise not notice that samples lie on their side."""
     unpaired_max: float
-    """The greatest share of unpaired images in a batch."""
-    small_site: int = 0
-    """At a site with fewer images than this, the unpaired share rises sooner in proportion, because
-    the decoder learns them by heart sooner."""
+    """The greatest share of unpaired images in a batch, unless the site is small."""
     has_decay: bool = False
     """Whether weights that ignore the description decay (`descent.Decay`)."""
     judges_masks: bool = False
@@ -45,7 +42,6 @@ MASKED: Final = Recipe(
     },
     orientations=(0, 0, 0, 1, 2, 3),  # a mirror would hide that all samples lean to one side
     unpaired_max=0.4,
-    small_site=200,
     has_decay=True,
     judges_masks=True,
 )

@@ -15,7 +15,7 @@ from typing import ClassVar, Final, Self
 import torch
 from torch import Tensor
 
-from p2pgan.devices import to_device
+from p2pgan.devices import matrix_power
 
 _SIDE_MAX: Final = 256
 """A longer dimension is not whitened, since that would cost more than the gradient."""
@@ -23,6 +23,9 @@ _SIDE_MAX: Final = 256
 _OBSERVED_SHARE, _REFRESH_EVERY, _EARLY_STEPS = 0.25, 32, 16
 """After the early steps, the share of steps that update the covariances, and the steps between
 updates of their roots."""
+
+SETTLED: Final = 512
+"""From this step on, the length of a step no longer depends on its number."""
 
 _GOLDEN_SECTION: Final = (5**0.5 - 1) / 2
 
@@ -68,6 +71,11 @@ def is_observed(number: int) -> bool:
     return number * _GOLDEN_SECTION % 1 < _OBSERVED_SHARE
 
 
+def is_refreshed(number: int) -> bool:
+    """Returns whether this step computes the roots of the covariances again."""
+    return number % _REFRESH_EVERY == 0 or number.bit_count() == 1
+
+
 class Shampoo(Optimizer):
     """Updates one weight, seen as a tensor of outputs, places in the kernel, and inputs."""
 
@@ -92,7 +100,7 @@ class Shampoo(Optimizer):
         if is_early or is_observed(number):
             for one, gradient in pairs:
                 one._observe(gradient, max(1 / number, 1 - _MEMORY) if is_early else 1 - _MEMORY)
-        if number % _REFRESH_EVERY == 0 or number.bit_count() == 1:
+        if is_refreshed(number):
             covariances = [matrix for one in group for matrix in one._covariances.values()]
             roots = [one._roots[axis] for one in group for axis in one._covariances]
             _refresh(roots, covariances, max(_DAMPING, 1 / number**2))
@@ -111,18 +119,13 @@ class Shampoo(Optimizer):
 
 
 def _refresh(roots: list[Tensor], covariances: list[Tensor], damping: float) -> None:
-    """Computes the inverse square roots on the CPU, with one transfer in each direction."""
-    if not roots:
-        return
-    sizes, found = [root.numel() for root in roots], []
-    # A diverged gradient must reach the weights, where the run notices it.
-    joined = torch.cat([one.flatten() for one in covariances]).cpu().nan_to_num(0, 0, 0)
-    for root, covariance in zip(roots, torch.split(joined, sizes), strict=True):
-        damped = covariance.view(root.shape) + damping * torch.eye(len(root))
-        values, vectors = torch.linalg.eigh(damped)
-        found.append((vectors * values.clamp(min=damping).rsqrt() @ vectors.T).flatten())
-    pieces = torch.split(to_device(torch.cat(found), roots[0].device), sizes)
-    torch._foreach_copy_([root.view(-1) for root in roots], pieces)
+    """Computes the inverse square roots, those of one size together."""
+    for side in {len(root) for root in roots}:
+        places = [place for place, root in enumerate(roots) if len(root) == side]
+        damped = torch.stack([covariances[place] for place in places])
+        damped.diagonal(0, 1, 2).add_(damping)
+        found = matrix_power(damped, -0.5, floor=damping)
+        torch._foreach_copy_([roots[place] for place in places], [*found])
 
 
 def _whitened(tensor: Tensor, roots: Mapping[int, Tensor]) -> Tensor:
@@ -152,5 +155,6 @@ class RmsProp(Optimizer):
         torch._foreach_lerp_(squares, torch._foreach_mul(gradients, gradients), 1 - cls._MEMORY)
         roots = torch._foreach_sqrt(squares)
         torch._foreach_add_(roots, 1e-9)
-        lengths = [-rate / 2 * (1 - cls._MEMORY**number) ** 0.5 for rate in rates]
+        correction = (1 - cls._MEMORY**number) ** 0.5 if number < SETTLED else 1
+        lengths = [-rate / 2 * correction for rate in rates]
         torch._foreach_addcdiv_([one._bias for one in group], gradients, roots, lengths)

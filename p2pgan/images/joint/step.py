@@ -21,6 +21,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.gan.graphs import Graphs
 from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.losses import Loss
 from p2pgan.gan.modules.game import Bound
@@ -49,16 +50,18 @@ from p2pgan.images.joint.networks import JointGenerator, Weights
 from p2pgan.images.joint.prior.clusters import Clusters
 from p2pgan.images.joint.prior.flow import Flow, normal, prior_loss
 from p2pgan.images.joint.prior.sharing import Sharing
-from p2pgan.images.joint.recipe import Recipe
 from p2pgan.images.joint.replay import Attendance, ReplayBatch, Teacher
 from p2pgan.images.joint.site_table import SiteTable, Tenure
 from p2pgan.images.joint.small_groups import SmallGroups
+from p2pgan.images.joint.views import View
 
 _PATIENCE_MIN, _PATIENCE_ROUNDS = 64, 8
 """The iterations, and the rounds, without news after which another site counts as silent."""
 
 _UNPAIRED_FROM, _UNPAIRED_BY = 3072, 9216
 """The numbers of images that a site has trained on between which the unpaired share rises."""
+
+_AMPLE_PATIENTS: Final = 200
 
 _WIDE_BATCH: Final = 16
 """From this size, the operations of one batch keep several cores busy, and need no lanes."""
@@ -77,9 +80,7 @@ class _Drawn(NamedTuple):
     shown_BD: Tensor
     """The descriptions that the decoder gets, and those that the discriminator gets."""
     noise_BZ: Tensor
-    uniforms: Tensor
-    """The zoom and the shifts of up to two views."""
-    orientation: int
+    view: View
     flow: Flow
     replayed: ReplayBatch | None
     is_warming_up: bool
@@ -87,11 +88,15 @@ class _Drawn(NamedTuple):
 
 
 def _paired(examples: Examples, batch: int, steps: int) -> int:
-    """Returns how many images of a batch are paired, at a site that has made so many steps."""
-    recipe = examples.recipe
-    seen = batch * steps * max(1, recipe.small_site / len(examples.shard))
-    progress = (seen - _UNPAIRED_FROM) / (_UNPAIRED_BY - _UNPAIRED_FROM)
-    return max(1, batch - round(batch * recipe.unpaired_max * min(1, max(0, progress))))
+    """Returns how many images of a batch are paired, at a site that has made so many steps.
+
+    The decoder remembers the details of a patient whose images it reconstructs often. A small site
+    therefore pairs fewer images, and sooner.
+    """
+    size = min(1, examples.patient_count / _AMPLE_PATIENTS)
+    progress = (batch * steps / size - _UNPAIRED_FROM) / (_UNPAIRED_BY - _UNPAIRED_FROM)
+    most = 1 - size * (1 - examples.recipe.unpaired_max)
+    return max(1, batch - round(batch * most * min(1, max(0, progress))))
 
 
 def _varied(
@@ -144,6 +149,7 @@ class _Learner:
         """The generator at the time when a site last fell silent."""
         self.attendance = Attendance(max(_PATIENCE_MIN, _PATIENCE_ROUNDS * period))
         self.replays: list[ReplayBatch] = []
+        self.graphs = Graphs()
         self.began = 0
         """A step at which a round has begun."""
 
@@ -232,7 +238,7 @@ class JointTask:
             self._table(player).assign(table)
             return self._wait(learner, block, feed, iterations)
         if examples is not learner.examples:
-            learner.examples, learner.taught = examples, None
+            learner.examples, learner.taught, learner.graphs = examples, None, Graphs()
         with (
             torch.inference_mode(False),
             torch.enable_grad(),
@@ -259,7 +265,7 @@ class JointTask:
         heard of them, and a trial would find that an iteration takes no time.
         """
         with torch.inference_mode(False), torch.enable_grad():
-            learner.examples = learner.small.whole
+            learner.examples, learner.graphs = learner.small.whole, Graphs()
             learner.taught = learner.examples.clusters
             tensors, judge = self._trained(block.generator), self._judge(block)
             for _ in range(iterations):
@@ -312,7 +318,9 @@ class JointTask:
         if self.dino and (is_ripe or learner.critic.has_begun):
             learner.critic.study(learner.examples, self.dino(), count * self.batch)
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
-        found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
+        gradients_of = partial(self._gradients, learner, tensors, judge)
+        state = [*tensors, *judge.trained, *learner.critic.tensors()]
+        found = lanes.run([partial(learner.graphs.run, gradients_of, one, state) for one in draws])
         has_decay = learner.examples.recipe.has_decay
         decay = Decay(learner.examples.softness, is_warming_up) if has_decay else None
         for gradients in found:
@@ -328,7 +336,7 @@ class JointTask:
                 self._table(player).assign(table)
                 player.correct()
                 player.follow()
-        return [(gradients.loss_d, gradients.loss_g) for gradients in found]
+        return [(gradients.loss_d.clone(), gradients.loss_g.clone()) for gradients in found]
 
     def _shared_clusters(self, learner: _Learner, shared_V: Tensor) -> Clusters:
         """Returns the Gaussians to teach next. A round begins with the site's contribution."""
@@ -407,10 +415,10 @@ class JointTask:
         flow = Flow(points, times, codes, velocities)
         paired = _paired(examples, self.batch, self._earlier_steps + learner.descent.steps)
         asked_BD, shown_BD = _varied(self.generator, learner.taught, rng, real, paired)
-        view = drawn_view(rng, examples.recipe)
+        view = examples.drawn_view(rng)
         inputs = paired, asked_BD, shown_BD, noise_BZ
         glance = learner.critic.glance(rng, examples.labels[indices])
-        return _Drawn(real, masks_BHW, *inputs, *view, flow, replayed, is_warming_up, glance)
+        return _Drawn(real, masks_BHW, *inputs, view, flow, replayed, is_warming_up, glance)
 
     def _gradients(
         self, learner: _Learner, tensors: Sequence[Tensor], judge: Bound, drawn: _Drawn
@@ -428,9 +436,7 @@ class JointTask:
         if drawn.glance:
             images, sighting = learner.critic.attached(images, drawn.glance)
         fake = real._replace(images=images)
-        sights = [
-            examples.sight(one, iter(drawn.uniforms), drawn.orientation) for one in (real, fake)
-        ]
+        sights = [examples.sight(one, drawn.view) for one in (real, fake)]
         of_real, of_fake = map(examples.whitened, sights)
         paired = drawn.paired
         wanted, made = examples.look(real, of_real), examples.look(fake, of_fake)
@@ -446,7 +452,7 @@ class JointTask:
                 of_segmenters.append(segmenting)
                 if examples.recipe.judges_masks:
                     views = real_views, masks.generated_views(logits, sights[1])
-                    show = partial(masks.with_masks, self.generator, orientation=drawn.orientation)
+                    show = partial(masks.with_masks, self.generator, view=drawn.view)
                     features = [*map(show, features, views, strict=True)]
             seen = zip((real, fake), features, strict=True)
             loss_d, losses["fooling"] = judged(self.generator, judge, self.loss, *seen)
@@ -487,13 +493,6 @@ class JointTask:
         flows = [drawn.flow] if drawn.replayed is None else [drawn.flow, drawn.replayed.flow]
         joined = Flow._make(map(torch.cat, zip(*flows, strict=True)))
         return prior_loss(self.generator, weights, joined)
-
-
-def drawn_view(rng: np.random.Generator, recipe: Recipe) -> tuple[Tensor, int]:
-    """Draws the zoom and the shifts of up to two views of a batch, and their orientation."""
-    uniforms = torch.from_numpy(rng.random((6, 1, 1), np.float32))
-    uniforms[0] = (2 * uniforms[0] - 1).clamp(min=0)  # zooming blurs, so half go without
-    return uniforms, int(rng.choice(recipe.orientations))
 
 
 def judged(

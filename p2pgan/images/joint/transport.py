@@ -7,11 +7,14 @@ distance, and with running Gaussians it needs no large batch.
 Shape letters: B batch, K classes, T tokens of an image, M width of a token.
 """
 
+from collections.abc import Sequence
 from typing import ClassVar, Final
 
 import torch
 from torch import Tensor
 from torch.nn import functional
+
+from p2pgan.devices import matrix_power
 
 _SHRINKAGE: Final = 0.1
 """The share of the mean variance that is added in every direction before whitening."""
@@ -29,14 +32,11 @@ widens them. The shared covariance alone would blur the classes."""
 _WHOLE: Final = 0.5
 """The weight of a class token, against all patch tokens of a block."""
 
-_MEMORY, _LONG_MEMORY = 200, 800
+_MEMORY, LONG_MEMORY = 200, 800
 """The images that a running mean covers, if an image has many tokens for it, and if it has one."""
 
 _PRIOR_IMAGES: Final = 4
 """A running mean begins as if so many images had shown no gap."""
-
-_REFRESH: Final = 144
-"""The images after which the transport is computed again, which takes an eigendecomposition."""
 
 
 class Moments:
@@ -115,9 +115,9 @@ class Transport:
 
     def follow(self, tokens_BTM: Tensor, classes_B: Tensor, seen: int) -> None:
         """Adds whitened tokens of generated images to the running Gaussians of `seen` images."""
-        count, memory = len(tokens_BTM), _LONG_MEMORY if tokens_BTM.shape[1] == 1 else _MEMORY
+        count, memory = len(tokens_BTM), LONG_MEMORY if tokens_BTM.shape[1] == 1 else _MEMORY
         is_of_class_BK = functional.one_hot(classes_B, len(self._gaps_KM)).float()
-        for counts_K, span in zip(self._counts_2K, (memory, _LONG_MEMORY), strict=True):
+        for counts_K, span in zip(self._counts_2K, (memory, LONG_MEMORY), strict=True):
             counts_K.mul_((1 - 1 / span) ** count).add_(is_of_class_BK.sum(0))
         of_gaps_BK, of_places_BK = is_of_class_BK / (self._counts_2K[:, None] + _PRIOR_IMAGES)
         gaps_BTM = tokens_BTM - self._means_KTM[classes_B]
@@ -127,14 +127,21 @@ class Transport:
         self._place_gaps_KTM += torch.einsum("bk,btm->ktm", of_places_BK, news_BTM)
         covariance_MM = _mean_product(self._offsets(tokens_BTM, classes_B))
         self._covariance_MM.lerp_(covariance_MM, count / (count + min(seen, memory)))
-        if seen // _REFRESH < (seen + count) // _REFRESH:
-            root_MM = self._root_MM
-            between_MM = root_MM @ (self._covariance_MM + self._ridge_MM) @ root_MM
-            self._map_MM = root_MM @ _power(between_MM, -0.5) @ root_MM
+
+    def tensors(self) -> list[Tensor]:
+        return [one for one in vars(self).values() if isinstance(one, Tensor)]
 
     def _offsets(self, tokens_BTM: Tensor, classes_B: Tensor) -> Tensor:
         """Returns generated tokens minus the mean generated token of their class."""
         return tokens_BTM - (self._means_KM + self._gaps_KM)[classes_B, None]
+
+
+def refresh(transports: Sequence[Transport]) -> None:
+    """Computes the transports' maps again, from their running covariances."""
+    roots_NMM = torch.stack([one._root_MM for one in transports])
+    made_NMM = torch.stack([one._covariance_MM + one._ridge_MM for one in transports])
+    maps_NMM = roots_NMM @ _power(roots_NMM @ made_NMM @ roots_NMM, -0.5) @ roots_NMM
+    torch._foreach_copy_([one._map_MM for one in transports], [*maps_NMM])
 
 
 def _mean_product(tokens_BTM: Tensor) -> Tensor:
@@ -147,8 +154,5 @@ def _variance(covariance_MM: Tensor) -> Tensor:
     return covariance_MM.diagonal().mean().clamp(min=1e-4)
 
 
-def _power(matrix_MM: Tensor, exponent: float) -> Tensor:
-    """Raises a covariance to a power. Values that are no numbers are left to the run's guards."""
-    values_M, axes_MM = torch.linalg.eigh(matrix_MM.cpu().nan_to_num(0, 0, 0))
-    power_MM: Tensor = axes_MM * values_M.clamp(min=1e-6) ** exponent @ axes_MM.T
-    return power_MM.to(matrix_MM)
+def _power(covariances: Tensor, exponent: float) -> Tensor:
+    return matrix_power(covariances, exponent, floor=1e-6)

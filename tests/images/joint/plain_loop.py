@@ -16,7 +16,6 @@ import scipy.linalg
 import torch
 from torch.nn.functional import adaptive_avg_pool2d, one_hot, relu
 
-from p2pgan.images.joint.features import augmented
 from p2pgan.images.joint.losses import (
     distances,
     feature_distances,
@@ -26,6 +25,7 @@ from p2pgan.images.joint.losses import (
 from p2pgan.images.joint.masks import fitting_masks, misfit, segmenting_loss
 from p2pgan.images.joint.prior.sharing import Sharing
 from p2pgan.images.joint.shampoo import Shampoo, step_all
+from p2pgan.images.joint.views import View
 
 RATE = 0.002
 WEIGHTS = {"fooling": 3, "pixels": 20, "layout": 10, "features": 10, "content": 5, "variety": 20}
@@ -175,9 +175,11 @@ class Site:
         losses["prior"] = losses["prior"] + misses.square().sum(1).mean() / 64
 
         # An unpaired image keeps its color, contrast and margin, and gets a drawn pattern.
-        seen = batch * self.steps * (max(1, 200 / len(examples.shard)) if self.has_masks else 1)
-        rise = np.clip((seen - 3072) / (9216 - 3072), 0, 1)
-        paired = max(1, batch - round(batch * rise * (0.4 if self.has_masks else 2 / 3)))
+        size = min(1, len(set(examples.patients)) / 200)
+        rise = np.clip((batch * self.steps / size - 3072) / (9216 - 3072), 0, 1)
+        paired = max(
+            1, batch - round(batch * rise * (1 - size * (0.6 if self.has_masks else 1 / 3)))
+        )
         asked, shown = real.descriptions_BD.clone(), real.descriptions_BD.clone()
         if paired < batch:
             means, draws = self.clusters.nearby(rng, asked[paired:], real.labels_B[paired:])
@@ -187,9 +189,10 @@ class Site:
         painted, mirrored, stages = net.painted(weights, noise, asked, real.labels_B, known)
         losses["mirroring"] = mirrored.mean()
         fake, logits = real._replace(images=painted[:, :1]), painted[:, 1:]
-        view = torch.tensor(rng.random((6, 1, 1), "f"))
-        view[0] = relu(2 * view[0] - 1)  # half of the batches are not zoomed
-        orientation = rng.choice([0, 0, *range(4 if self.has_masks else 8)])
+        uniforms = rng.random(6, "f").tolist()
+        uniforms[0] = max(0, 2 * uniforms[0] - 1)  # half of the batches are not zoomed
+        orientation = int(rng.choice([0, 0, *range(4 if self.has_masks else 8)]))
+        view = View.of(net.side, uniforms, orientation, examples.device)
 
         if replay and replay[2] is not None:
             _, inputs, wanted = replay
@@ -202,8 +205,8 @@ class Site:
         if self.age < 64:
             losses["pixels"] = relative_errors(real.images, fake.images).abs().mean()
         else:
-            of_real = examples.seen(real, iter(view), orientation)
-            of_fake = examples.seen(fake, iter(view), orientation)
+            sights = [examples.sight(one, view) for one in (real, fake)]
+            of_real, of_fake = map(examples.whitened, sights)
             looks = examples.look(real, of_real), examples.look(fake, of_fake)
             misses = distances(*(look.paired(paired) for look in looks), examples.scales)
             misses["pixels"] = pixel_distance(real.images[:paired], fake.images[:paired])
@@ -215,8 +218,7 @@ class Site:
                 soft = logits.softmax(1)
                 made = one_hot(logits.argmax(1), 3).movedim(3, 1) + (soft - soft.detach())
                 true = one_hot(masks, 3).movedim(3, 1).float()
-                (views,) = augmented(torch.stack([true, made]), iter(view))
-                views = views.rot90(orientation, (3, 4))
+                views = [view.cropped(one)[0].rot90(orientation, (2, 3)) for one in (true, made)]
                 of_real = [beside(net, views[0], maps) for maps in of_real]
                 of_fake = [beside(net, views[1], maps) for maps in of_fake]
             on_real, on_fake = self.heads(of_real, code), self.heads(of_fake, code)
@@ -225,9 +227,8 @@ class Site:
             losses["fooling"] = -sum(one.mean() for one in on_fake)
             loss = loss_d
             if masks is not None:  # real masks teach the segmenters, and these teach the generator
-                sights = [examples.sight(one, iter(view), orientation) for one in (real, fake)]
                 loss = loss + segmenting_loss(self.heads, sights[0], masks)
-                fitting = fitting_masks(self.heads, sights[1], net.side)
+                fitting = fitting_masks(self.heads, sights[1])
                 if net.has_layout(real.descriptions_BD).all():
                     fitting = torch.cat([known, fitting[paired:]])
                 losses["masks"] = misfit(logits, fitting)

@@ -5,7 +5,7 @@ import pytest
 import torch
 
 from p2pgan.images.joint import step
-from p2pgan.images.joint.examples import oriented
+from p2pgan.images.joint.views import View
 from p2pgan.pixels import to_float
 from tests.images.stand_ins import DESCRIBED, examples_of, first_pixels
 
@@ -99,5 +99,6 @@ def test_the_class_means_that_a_site_keeps_to_itself_are_rounded_but_have_no_noi
 def test_the_frozen_network_sees_a_batch_in_the_orientation_that_is_asked_for():
     examples = examples_of([6])
     batch = examples.batch(examples.drawn(np.random.default_rng(0), 2))[0]
-    (upright,), (turned,) = (examples.seen(batch, iter(torch.zeros(3, 1, 1)), n) for n in (0, 5))
-    torch.testing.assert_close(turned, oriented(upright, 5), atol=1e-4, rtol=0)
+    views = [View.of(batch.images.shape[-1], [0] * 3, n, examples.device) for n in (0, 5)]
+    (upright,), (turned,) = (examples.whitened(examples.sight(batch, view)) for view in views)
+    torch.testing.assert_close(turned, views[1].oriented(upright), atol=1e-4, rtol=0)

@@ -8,7 +8,7 @@ from torch.nn import functional
 
 from p2pgan.gan.scoring import resnet
 from p2pgan.images.joint import features as shared_features
-from p2pgan.images.joint.features import SmallConvolution
+from p2pgan.images.joint.winograd import SmallConvolution
 
 
 def normal(*shape):
@@ -44,22 +44,6 @@ def test_whitened_maps_have_no_mean_and_unit_covariance(monkeypatch):
 def test_constant_maps_are_whitened_to_zero():
     maps = torch.ones(2, 4, 3, 3)
     assert functional.conv2d(maps, *shared_features.whitening(maps)).abs().max() < 1e-3
-
-
-@pytest.mark.parametrize(("share", "start"), [(0.0, 0), (0.5, 6), (0.999, 12)])
-def test_a_view_is_shifted_by_six_pixels_at_most_with_mirrored_edges(share, start):
-    images = normal(2, 1, 1, 64, 64)
-    (view,) = shared_features.augmented(images, iter(torch.tensor([0, share, 0.5]).view(3, 1, 1)))
-    padded = np.pad(images, [(0, 0)] * 3 + [(6, 6)] * 2, "reflect")
-    np.testing.assert_array_equal(view, padded[..., start : start + 64, 6:70])
-
-
-def test_a_large_image_is_seen_zoomed_and_also_as_a_crop_of_its_own_pixels():
-    images = torch.arange(128.0).expand(1, 1, 1, 128, 128)
-    uniforms = iter(torch.tensor([0.625, 0.5, 0.5] * 2).view(6, 1, 1))
-    zoomed, crop = shared_features.augmented(images, uniforms)
-    assert float(zoomed.diff().mean()) == pytest.approx(128 / (1.25 * 64), rel=0.01)
-    assert crop.equal(images[..., 32:96, 32:96])
 
 
 def test_whitening_does_not_magnify_a_direction_in_which_real_images_never_vary():

@@ -9,7 +9,7 @@ import torch
 from scipy.spatial.distance import cosine
 
 from p2pgan.gan.losses import loss
-from p2pgan.images.joint.examples import Described, oriented
+from p2pgan.images.joint.examples import Described
 from p2pgan.images.joint.losses import (
     WEIGHTS,
     Look,
@@ -22,6 +22,7 @@ from p2pgan.images.joint.losses import (
 )
 from p2pgan.images.joint.recipe import BASIC, MASKED
 from p2pgan.images.joint.step import descended, judged
+from p2pgan.images.joint.views import CENTERED, View
 from tests.images.joint.plain_loop import sameness
 from tests.images.stand_ins import DESCRIBED, blank_generator
 
@@ -71,6 +72,10 @@ def test_a_template_counts_in_any_tone_and_a_single_image_is_none():
 @pytest.mark.parametrize("recipe", [BASIC, MASKED])
 def test_the_orientations_hide_no_mirrored_or_turned_samples(recipe):
     """Any mix of an image's eight forms can be told from what the discriminator sees of it."""
+
+    def oriented(maps, orientation):
+        return View.of(64, CENTERED, orientation, maps.device).oriented(maps)
+
     forms = [oriented(torch.arange(4).view(1, 1, 2, 2), number) for number in range(8)]
     assert forms[0].flatten().tolist() == [0, 1, 2, 3]
     counts = [

@@ -13,9 +13,9 @@ from p2pgan.gan.scoring.utility import dice_by_label, overlap_loss
 from p2pgan.images.example_sites import drawn_shapes
 from p2pgan.images.joint import masks
 from p2pgan.images.joint.examples import Described
-from p2pgan.images.joint.features import views_of
 from p2pgan.images.joint.networks import JointGenerator, new_joint
 from p2pgan.images.joint.small_groups import SmallGroups
+from p2pgan.images.joint.views import CENTERED, View, crops_of
 from tests.images.stand_ins import examples_of
 
 
@@ -40,9 +40,9 @@ def seen_shapes(seed, side, reads_features):
     drawn = torch.tensor(drawn_shapes(seed, 3, (1, 2), side)[1]).long()
     site = replace(examples_of([8]), generator=generator, stages=list)
     batch = Described(drawn[:, None] - 1.0, torch.tensor(rng.random((3, 2), "f")), None)
-    sight = site.sight(batch, iter(torch.tensor(rng.random((6, 1, 1), "f"))), seed % 8)
+    sight = site.sight(batch, View.of(side, rng.random(6, "f").tolist(), seed % 8, site.device))
     judge = nn.Module()
-    judge.segmenters = nn.ModuleList(Reader(reads_features) for _ in range(views_of(side)))
+    judge.segmenters = nn.ModuleList(Reader(reads_features) for _ in range(crops_of(side)))
     for reader in judge.segmenters:
         reader.tone = sight.tone[0], sight.tone[1] / generator.CONTRAST
     return judge, sight, drawn
@@ -53,7 +53,7 @@ def seen_shapes(seed, side, reads_features):
 @pytest.mark.parametrize("seed", range(8))
 def test_masks_lie_on_their_images_in_every_view_and_orientation(seed, side, reads_features):
     judge, sight, drawn = seen_shapes(seed, side, reads_features)
-    found = masks.fitting_masks(judge, sight, side)
+    found = masks.fitting_masks(judge, sight)
     assert masks.wanted_masks(judge, sight, drawn[:1]).equal(torch.cat([drawn[:1], found[1:]]))
     is_seen = found != masks.UNSEEN
     assert is_seen.float().mean() > 0.35
@@ -77,7 +77,8 @@ def test_the_heads_cannot_tell_a_right_mask_from_a_real_one_even_with_void_pixel
 def test_each_view_shows_the_heads_its_own_masks_and_all_labels_differ():
     generator, features = JointGenerator(1, 128, 0, 16), [*torch.randn(4, 17, 20, 2, 2)]
     view = torch.eye(17)[..., None, None].expand(-1, -1, 64, 64)
-    shown = torch.stack(masks.with_masks(generator, features, [view, view.flip(0)], 0))
+    upright = View.of(64, CENTERED, 0, view.device)
+    shown = torch.stack(masks.with_masks(generator, features, [view, view.flip(0)], upright))
     assert shown[:, :, 16:].equal(torch.stack(features)[:, :, 16:])
     assert shown[2:, :, :16].equal(shown[:2, :, :16].flip(1))
     assert len(shown[0, :, :16].unique(dim=0)) == 17

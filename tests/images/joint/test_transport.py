@@ -39,6 +39,8 @@ def following(critic, source, images=4320):
     for seen in range(0, images, 24):
         tokens, classes = source(24)
         critic.follow(critic.whitened(tokens), classes, seen)
+        if (seen + 24) % 144 == 0:
+            transport.refresh([critic])
     return critic
 
 
@@ -84,6 +86,7 @@ def test_tokens_that_follow_the_pull_get_the_real_means_and_covariance(seed, mon
     tokens = critic.whitened(tokens)
     for step in range(400):
         critic.follow(tokens, classes, 200 * step)
+        transport.refresh([critic])
         tokens = tokens - 0.25 * (1 - step / 400) * critic.gradient(tokens, classes)
     wanted = gaussians(critic.whitened(real[0]), real[1])
     for found, expected in zip(gaussians(tokens, classes), wanted, strict=True):
