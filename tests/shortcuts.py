@@ -57,7 +57,7 @@ def rough_searches(monkeypatch):
 def rough_releases(monkeypatch):
     """Before it writes anything, `sample` or `export` searches only a few samples for copies."""
     for name, count in {"_SAMPLES": 30, "_PER_PART": 10, "_CALIBRATING": 60}.items():
-        monkeypatch.setattr(f"p2pgan.images.release.releasing.{name}", count)
+        monkeypatch.setattr(f"p2pgan.images.release.checking.{name}", count)
 
 
 @pytest.fixture

@@ -71,7 +71,11 @@ ONLY_IN = {
     "PIL": ("data/", "images/"),
     "prometheus_client": ("daemon/http.py",),
     "xxhash": ("protocol/frames.py",),
-    "Crypto": ("mixing/secure_keys.py", "daemon/network/circuits/sealing.py"),
+    "Crypto": (
+        "mixing/secure_keys.py",
+        "daemon/network/circuits/sealing.py",
+        "daemon/network/signatures.py",
+    ),
     "opacus": ("gan/privacy.py",),
     "submitit": ("comparison/cluster/engines.py",),
     "starlette": ("dashboard/",),
@@ -98,7 +102,7 @@ FAMILIES = {"joint": ("images/joint/",), "mixture": ("images/mixture/",)}
 
 FAMILY_INTERFACE = ("gan/family.py", "gan/size_table.py", "gan/building.py")
 
-FAMILY_TESTS_MAX, FAMILY_TEST_FILES_MAX = 50, 20
+FAMILY_TESTS_MAX, FAMILY_TEST_FILES_MAX = 50, 21
 """How often, and in how many files, other code may ask which family a model is of."""
 
 SEEDED = {"Generator", "PCG64", "default_rng", "SeedSequence", "BitGenerator"}
@@ -351,6 +355,32 @@ def families_are_apart(source):
                 yield imported.line, f"imports {imported.module}, of the {other} family"
 
 
+WAYS_OUT = {
+    "_user_sampler": {"images/release/gate.py", "results/saved.py"},
+    "sampler": {
+        *("images/release/gate.py", "images/release/checking.py", "images/audit/report.py"),
+        *("results/saved.py", "results/run_evaluation.py", "comparison/training.py"),
+    },
+    "plain_generator": {"results/saved.py", "results/export.py"},
+    "export": {"images/release/exporting.py"},
+    "png_inside": {"views/pictures.py", "views/report/figures.py"},
+}
+"""The functions that give a run's weights or generated images, and who may call each. These callers
+ask the gate first, or only measure."""
+
+
+def all_that_leaves_passes_the_gate(source):
+    calls = (node for node in source.nodes if isinstance(node, ast.Call))
+    for call in () if source.part == "gan" else calls:
+        name = ast.unparse(call.func).rpartition(".")[2]
+        if source.inside not in WAYS_OUT.get(name, {source.inside}):
+            yield call.lineno, f"calls {name} past the gate"
+    for function in source.functions() if source.inside == "api/run.py" else ():
+        text = ast.unparse(function)
+        if "_saved.module(" in text and "_released(" not in text and "is_single" not in text:
+            yield function.lineno, "returns a generator past the gate"
+
+
 def _family_at(inside):
     return next((name for name, homes in FAMILIES.items() if inside.startswith(homes)), None)
 
@@ -376,7 +406,12 @@ RULES = {
         ("record/reader.py", "from p2pgan.stored import generators"),
         ("stored/logs.py", "from p2pgan.plan import loaded"),
     ],
-    images_are_loaded_late: [("api/run.py", "from p2pgan.images.release import releasing")],
+    images_are_loaded_late: [("api/run.py", "from p2pgan.images.release import gate")],
+    all_that_leaves_passes_the_gate: [
+        ("cli/sample.py", "run.sampler(nodes, 0)"),
+        ("views/exports/series.py", "png_inside(folder, path, 9)"),
+        ("api/run.py", "def weights(self):\n    return self._saved.module('0')"),
+    ],
     families_are_apart: [
         ("images/joint/step.py", "from p2pgan.images.mixture import task"),
         ("gan/size_table.py", "from p2pgan.images import joint"),

@@ -170,7 +170,7 @@ def compare(
     Raises:
         P2PGanError: for settings that cannot be run, before anything is trained.
     """
-    from p2pgan.images.release.releasing import sampler_for_figure
+    from p2pgan.images.release.gate import sampler_for_figure
 
     spread = cluster_from(cluster, plain("jobs", jobs), plain("sbatch", sbatch))
     check(cluster != "slurm" or out is not None, "out", "a folder that all machines share", out)

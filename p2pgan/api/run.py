@@ -7,7 +7,6 @@ import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, Unpack, cast
@@ -37,6 +36,7 @@ from p2pgan.gan.sampler import Sampler, array_values, separated, squeezing, with
 from p2pgan.overlay.graph import Topology, TrafficGraph
 from p2pgan.paths import PathLike, absolute, data_dir
 from p2pgan.pixels import Floats
+from p2pgan.plan.findings import findings_in
 from p2pgan.plan.own_code.loading import admit
 from p2pgan.plan.scoring import spread_out
 from p2pgan.record.rundir import RunDirectory, is_summed_up, skimmed
@@ -63,7 +63,7 @@ from p2pgan.views.summary import summarise
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-    from p2pgan.images.release.releasing import LastCheck
+    from p2pgan.images.release.gate import RealImages
 
 PLOTTED_SAMPLES: Final = 18
 """Images per node, to fill the width of the curves."""
@@ -105,7 +105,7 @@ class Run:
         self._whole: Path | None = None
         """The directory that was opened, if this run is an earlier result within it."""
         self._said: set[str] = set()
-        self._last_check: LastCheck | None = None
+        self._last_check: RealImages | None = None
         self._images = images
         """Images in memory, kept so that `export` can check for copies of them."""
         if self._has_networks and opened.config.model:
@@ -239,7 +239,7 @@ class Run:
         view._whole = self._whole
         return view
 
-    def generator(self, node: str | int | None = None) -> nn.Module:
+    def generator(self, node: str | int | None = None, *, accept_leak: bool = False) -> nn.Module:
         """Returns a node's generator (default: `best`), on the CPU, frozen and in eval mode.
 
         For your own networks, it is a copy of your module. A built-in generator takes latents `(B,
@@ -248,11 +248,13 @@ class Run:
 
         Raises:
             RecordError: if the run has no such node.
-            ConfigError: if the run trained your own networks, and `open` was not given them.
+            ConfigError: if the run trained your own networks, and `open` was not given them, or
+                if the generator is known to leak, unless you `accept_leak`.
         """
         if self._is_plain_gan:
-            return cast(PlainGan, self.task(node)).generator
-        return self._saved.module(self._choice(node, everybody=False).nodes[0])
+            return cast(PlainGan, self.task(node, accept_leak=accept_leak)).generator
+        (chosen,) = self._choice(node, everybody=False).nodes
+        return self._saved.module(self._released(chosen, accept_leak=accept_leak))
 
     def network(self, node: str | int | None = None) -> nn.Module:
         """Returns a node's trained non-GAN network, on the CPU and in eval mode.
@@ -271,7 +273,7 @@ class Run:
             parameter.requires_grad_(not is_frozen)
         return module
 
-    def task(self, node: str | int | None = None) -> Any:
+    def task(self, node: str | int | None = None, *, accept_leak: bool = False) -> Any:
         """Returns a copy of your `Task` with a node's trained weights, on the CPU and in eval mode.
 
         By default it is that of the best-scored node. It has that node's local state too, such as
@@ -279,7 +281,7 @@ class Run:
         """
         if self._saved.model.step != "own":
             raise ConfigError(message="this run did not train a `Task`", at="task")
-        kept = self._saved.checkpoint(self._node(node))
+        kept = self._saved.checkpoint(self._released(self._node(node), accept_leak=accept_leak))
         if not kept.local and (names := layer_of(self._saved.model).task.local):
             warnings.warn(
                 f"the checkpoint of `{kept.node}` holds only the shared tensors, so the task's "
@@ -292,15 +294,18 @@ class Run:
         network = cast(TaskNetwork, with_local(self._saved.model, kept.local).generator)
         return network.task_of(kept.generator)
 
-    def discriminator(self, node: str | int | None = None) -> nn.Module:
+    def discriminator(
+        self, node: str | int | None = None, *, accept_leak: bool = False
+    ) -> nn.Module:
         """Returns a node's discriminator (default: `best`), on the CPU and in eval mode.
 
         For your own networks, it is a copy of your module. A built-in discriminator maps images in
         [-1, 1] to a real/fake logit, followed by one logit per class.
         """
-        model, saved = self._saved.model, self._saved.checkpoint(self._node(node))
+        chosen = self._released(self._node(node), accept_leak=accept_leak)
+        model, saved = self._saved.model, self._saved.checkpoint(chosen)
         if self._is_plain_gan:
-            return cast(PlainGan, self.task(node)).discriminator
+            return cast(PlainGan, self.task(node, accept_leak=accept_leak)).discriminator
         if model.step == "own":
             hint = "its networks are attributes of `run.task()`"
             raise ConfigError(message="this run trained a `Task`", at="discriminator", hint=hint)
@@ -523,7 +528,7 @@ class Run:
 
         Like `sample`, it leaves out copies of training images, and any generator that copies.
         """
-        from p2pgan.images.release.releasing import sampler_for_figure
+        from p2pgan.images.release.gate import sampler_for_figure
         from p2pgan.views.run_figures import run_figure
 
         has_images = self._has_networks and not self._saved.is_single
@@ -552,7 +557,7 @@ class Run:
             force: replace an earlier export.
             accept_leak: export a generator that is known to copy, or has failed an audit.
         """
-        from p2pgan.images.release.releasing import check_export, write_export
+        from p2pgan.images.release.exporting import check_export, write_export
 
         path, config = absolute(out), self._saved.config
         check_export(path, is_own=is_own(config.model or ""), force=force)
@@ -650,6 +655,15 @@ class Run:
             replace(self._saved, say=self._say_once), named, everybody=everybody
         )
 
+    def _released(self, node: str, *, accept_leak: bool) -> str:
+        """Returns `node`, unless a finding stops its networks from leaving the run."""
+        if not accept_leak and findings_in(self._saved.file(node)):
+            from p2pgan.images.release.gate import RealImages, admitted
+
+            with self._real(None) as own:
+                admitted(replace(self._saved, say=self._say_once), [node], "", real=RealImages(own))
+        return node
+
     def _sampler(
         self,
         *,
@@ -661,7 +675,7 @@ class Run:
         accept_leak: bool = False,
     ) -> tuple[Sampler, int | None]:
         """Returns an image sampler for the chosen nodes, and the class index of `label`, if any."""
-        from p2pgan.images.release.releasing import LastCheck, sampler_for_release
+        from p2pgan.images.release.gate import RealImages, sampler_for_release
 
         label, seed = plain("label", label), plain("seed", seed)
         if isinstance(label, int) and self.classes:
@@ -672,10 +686,15 @@ class Run:
         nodes = self._choice(node, everybody=everybody).nodes
         run, truncation = replace(self._saved, say=self._say_once), plain("truncation", truncation)
         with self._real(None) as own:
-            self._last_check = self._last_check or LastCheck()
-            compare = partial(self._last_check.compared, data=own)
+            self._last_check = self._last_check or RealImages()
+            self._last_check.data = own
             sampler = sampler_for_release(
-                run, nodes, seed, truncation, compare=compare, accept_leak=accept_leak
+                run,
+                nodes,
+                seed,
+                truncation,
+                real=self._last_check,
+                accept_leak=accept_leak,
             )
         return sampler, place
 

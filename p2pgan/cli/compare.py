@@ -191,7 +191,7 @@ def compare(
 def _show(directory: ComparisonDirectory, *, json: bool) -> None:
     """Writes a comparison's tables and figures into its directory, and prints its main results."""
     from p2pgan.comparison.results import write_results
-    from p2pgan.images.release.releasing import sampler_for_figure
+    from p2pgan.images.release.gate import sampler_for_figure
 
     results = write_results(directory, sampler_for_figure)
     if results.mixed:

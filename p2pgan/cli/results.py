@@ -99,11 +99,12 @@ def export(
     """Export a generator to a file that can be used without p2pgan.
 
     Prints Python code that loads the file, and writes the class names and scores to a JSON file
-    beside it. Refuses a generator that reproduces training images, or has failed an audit.
+    beside it. It first checks the generator against the training images that are here, and refuses
+    one in which any site has found a leak.
 
     Example: p2pgan export runs/demo --out generator.pt2
     """
-    from p2pgan.images.release.releasing import check_export, write_export
+    from p2pgan.images.release.exporting import check_export, write_export
 
     check_export(out, is_own=is_own(model or ""), force=force)
     opened = open_run(run, model, checkpoint)
@@ -142,11 +143,13 @@ def audit(
 
     The report is meant for a data-protection officer. It covers image quality, memorized training
     images, information leaks and what was sent to other nodes. Run it on the machine that has the
-    training images. A later `p2pgan export` includes the report's conclusion.
+    training images. A later `p2pgan export` includes the report's conclusion. In a group,
+    FILE.verdict has that conclusion with the site's signature, for `p2pgan verdicts`.
 
     Example: p2pgan audit runs/demo --out audit.html
     """
     from p2pgan.images.audit import report as audits
+    from p2pgan.images.release.verdict_files import SUFFIX
     from p2pgan.results.export import is_audit
     from p2pgan.results.generators import check_file, choose
     from p2pgan.results.run_evaluation import Evaluation
@@ -167,9 +170,49 @@ def audit(
         lines = [document["verdict"], *map(printable, document["answers"]["reasons"])]
         if document["outcome"] != "leak":
             lines.append(printable(document["answers"]["power"]))
-        typer.echo("\n".join([*lines, f"{out}, {out.with_suffix('.json')}"]))
+        written = [out.with_suffix(suffix) for suffix in (".html", ".json", SUFFIX)]
+        typer.echo("\n".join([*lines, ", ".join(str(one) for one in written if one.is_file())]))
     if document["outcome"] in _FAILING.get(fail_on or "", ()):
         raise typer.Exit(_EXIT_AUDIT_FAILED)
+
+
+def verdicts(
+    run: RunArgument,
+    files: Annotated[
+        list[Path] | None,
+        typer.Argument(metavar="[FILE.verdict]...", help="Signed verdicts of other sites' audits."),
+    ] = None,
+    *,
+    out: Annotated[
+        Path | None, typer.Option(help="An HTML page on the whole group, for an ethics board.")
+    ] = None,
+    model: ModelOption = None,
+    force: ForceOption = False,
+    json: JsonOption = False,
+) -> None:
+    """Show each site's verdict on a run's generator, and take those of other sites' audits.
+
+    A leak at any site stops `sample` and `export`, also in the group's next editions.
+
+    Example: p2pgan verdicts runs/demo north.verdict --out group.html
+    """
+    from p2pgan.images.audit.group_record import group_record, write_page
+    from p2pgan.images.release import verdict_files
+    from p2pgan.results.best_node import taken
+    from p2pgan.results.generators import check_file
+
+    if out is not None:
+        check_file(out, ".html", "--out", force=force)
+    opened = open_run(run, model, "last")
+    verdict_files.take(opened, files or [])
+    record = group_record(opened, taken(opened, None).node)
+    if out is not None:
+        write_page(record, out)
+    if json:
+        print_json(record)
+    else:
+        for site in record["sites"]:
+            typer.echo(printable(f"{site['name']}: {site['verdict']}"))
 
 
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Erase without asking.")]

@@ -97,7 +97,7 @@ def sample(
 
     from p2pgan.gan.sampler import with_masks
     from p2pgan.images.reading.units import in_units
-    from p2pgan.images.release.releasing import sampler_for_release
+    from p2pgan.images.release.gate import sampler_for_release
     from p2pgan.results import generators
     from p2pgan.results.generators import label_of
     from p2pgan.results.sheets import side_by_side

@@ -19,6 +19,11 @@ def listed_names(dataset: object) -> list[str]:
     return names if len(set(names)) == len(names) else [str(path) for path in paths]
 
 
+def is_of_users(dataset: str) -> bool:
+    """Returns whether `dataset` stands for a user's images, and not for a built-in data set."""
+    return dataset == "own" or ":" in dataset
+
+
 def dataset_text(dataset: object) -> str:
     """Returns a data set as users know it: the names of the listed sites, or else the setting."""
     return ", ".join(listed_names(dataset)) or str(dataset)

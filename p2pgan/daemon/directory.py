@@ -37,6 +37,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.plan.findings import has_verdicts, inherit
 from p2pgan.plan.inheritance import START_ITERATIONS, header_of_start
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import (
@@ -54,6 +55,7 @@ from p2pgan.record.rundir import EARLIER, RunDirectory, withdrawn, write_text_at
 from p2pgan.record.schema import NodeStarted
 from p2pgan.results.saved import Run
 from p2pgan.stored.settings import FORMAT
+from p2pgan.stored.verdicts import HAS_VERDICTS
 from p2pgan.system.locks import alone_in
 from p2pgan.text.notes import Say
 
@@ -207,6 +209,8 @@ def share_directory(
     is_first = not (directory.start.is_file() or directory.event_files())
     if start is not None and is_first and not plan.config.start_fingerprint:
         save(directory.start, start, plan.model)
+    if not resume:
+        inherit(plan.config, directory)
     _keep_start(plan.config, directory)
     _follow_addresses(whole_overlay(plan), directory)
     return directory
@@ -349,6 +353,8 @@ def _write_run_toml(plan: LoadedPlan, directory: RunDirectory, run: str) -> None
         "commit": commit() or "",
     }
     config = plan.config
+    if has_verdicts(config):
+        about[HAS_VERDICTS] = True
     if config.start_fingerprint and (start := header_of_start(config)):
         about[START_ITERATIONS] = start.iterations  # the next edition deletes the file
         config = replace(config, start_from=str(directory.start))

@@ -22,6 +22,7 @@ from p2pgan.files import made_whole, write_atomic
 from p2pgan.gan.checkpoint import about_of, encode, load
 from p2pgan.node.saving import previous_of
 from p2pgan.paths import remember, remembered
+from p2pgan.record import release
 from p2pgan.record.rundir import EARLIER, RunDirectory, earlier_runs
 from p2pgan.results.finished import is_result, stored_outcome
 from p2pgan.results.scoring_step import BEST
@@ -37,7 +38,7 @@ def is_locked(directory: RunDirectory, node: str) -> bool:
 
 _OF_A_RUN: Final = (
     *("run.toml", "nodes", "start.safetensors", "summary.json", "withdrawn.json", "pictures"),
-    *("report.html", "split.json", "overlay.json", *OTHER_ENTRIES),
+    *("report.html", "split.json", "overlay.json", release.FOLDER, *OTHER_ENTRIES),
 )
 """What belongs to one run. The user's other files stay where they are."""
 

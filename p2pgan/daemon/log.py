@@ -17,6 +17,7 @@ from p2pgan.daemon.startup import Launch, Say, earlier_records, restores_checkpo
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.node.results import new_facts
 from p2pgan.node.saving import Resumption
+from p2pgan.plan.findings import record_told
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import attacks, first_record
 from p2pgan.protocol.instructions import Record
@@ -140,6 +141,8 @@ class Log:
     def __call__(self, record: Record) -> None:
         body = record.body
         self._facts.tell(self._node, body)
+        if isinstance(body, schema.SiteChecked):
+            self._keep_verdict(body)
         if isinstance(body, schema.NodeStopped):
             self.outcome = outcome = self._assessed(body)
             self._write(outcome, record.clock)
@@ -223,6 +226,15 @@ class Log:
             self._facts.tell(launch.node, record.body)
             if accounts is not None:
                 accounts.note(record.body, record.wall.timestamp())
+
+    def _keep_verdict(self, told: schema.SiteChecked) -> None:
+        try:
+            if told.site != self._node:
+                record_told(self._directory, self._node, told)
+        except (CheckpointError, RecordError) as error:
+            self._facts.problems.append(schema.Problem(code="failed", text=str(error)))
+        if told.outcome == "leak":
+            self._facts.problems.append(schema.Problem(code="leaks", nodes=[told.site]))
 
     def _assessed(self, stop: schema.NodeStopped) -> schema.RunOutcome:
         """Returns the outcome. It describes the checkpoint only if the node has just saved that."""

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from p2pgan import image_product
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import told_settings
 from p2pgan.daemon.directory import Local
@@ -95,8 +96,8 @@ def place_of(
         reached: a test hook that is called at each step of writing a checkpoint.
         say: receives warnings about missing or damaged checkpoints.
     """
-    checkpoint = RunDirectory(launch.directory).checkpoint(launch.node)
-    resumption = None
+    directory = RunDirectory(launch.directory)
+    checkpoint, resumption = directory.checkpoint(launch.node), None
     if restores_checkpoint(launch, plan):
         resumption = Resumption.newest(checkpoint, plan.model)
         if resumption is None:
@@ -114,6 +115,7 @@ def place_of(
         is_fresh=resumption is None and not _has_taken_part(launch),
         keys=_as_bytes(keys),
         write=partial(write_checkpoint, reached=reached),
+        check=lambda: image_product.check_at_site(plan, directory, launch.node),
     )
 
 

@@ -72,6 +72,8 @@ class Checkpoint:
     outcome: dict[str, Any] | None = None
     """The fields of the record `run_outcome`, if the run has ended with these networks. Only
     `about_of` reads it back, so networks that are loaded and changed are never saved with it."""
+    findings: tuple[dict[str, Any], ...] = ()
+    """The fields of each verdict that stops these networks from leaving (`record/release.py`)."""
 
     @property
     def generator(self) -> Tensor:
@@ -126,6 +128,7 @@ class CheckpointHeader(msgspec.Struct, frozen=True, kw_only=True):
     rating: Rating | msgspec.UnsetType = msgspec.UNSET
     withdrawn_slots: tuple[int, ...] | msgspec.UnsetType = msgspec.UNSET
     outcome: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
+    findings: tuple[dict[str, Any], ...] | msgspec.UnsetType = msgspec.UNSET
     settings: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
     """The run's classes, mask labels, reading plan and the like, by dotted key."""
 
@@ -152,6 +155,19 @@ def save(path: Path, checkpoint: Checkpoint, model: Model) -> None:
         CheckpointError: if writing fails. An existing file is then left intact.
     """
     write_atomic(path, encode(checkpoint, model), CheckpointError)
+
+
+def mark(path: Path, findings: tuple[dict[str, Any], ...]) -> None:
+    """Replaces the findings in a checkpoint's header, and leaves all else in the file as it is.
+
+    Raises:
+        CheckpointError: if writing fails.
+    """
+    with safetensors.safe_open(path, framework="pt") as file:
+        fields = msgspec.json.decode(file.metadata()[METADATA_KEY]) | {"findings": findings}
+    metadata = {METADATA_KEY: msgspec.json.encode(fields).decode()}
+    content = safetensors.torch.save(safetensors.torch.load(path.read_bytes()), metadata)
+    write_atomic(path, content, CheckpointError)
 
 
 def encode(checkpoint: Checkpoint, model: Model | CheckpointHeader) -> bytes:
@@ -182,6 +198,7 @@ def encode(checkpoint: Checkpoint, model: Model | CheckpointHeader) -> bytes:
         rating=checkpoint.rating or msgspec.UNSET,
         withdrawn_slots=checkpoint.withdrawn_slots or msgspec.UNSET,
         outcome=checkpoint.outcome or msgspec.UNSET,
+        findings=checkpoint.findings or msgspec.UNSET,
         settings=settings or msgspec.UNSET,
     )
     metadata = {METADATA_KEY: msgspec.json.encode(about).decode()}
@@ -249,6 +266,7 @@ def load(path: Path, model: Model | None) -> Checkpoint:
         state=state,
         rating=about.rating if isinstance(about.rating, Rating) else None,
         withdrawn_slots=about.withdrawn_slots or (),
+        findings=about.findings or (),
     )
 
 

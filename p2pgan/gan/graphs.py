@@ -90,7 +90,7 @@ def _recorded[R](
 @cache
 def _stream(device: torch.device) -> torch.cuda.Stream:
     """Returns the stream for recording. Memory is shared only among graphs of one stream."""
-    return torch.cuda.Stream(device)
+    return torch.cuda.Stream(device)  # type: ignore[no-untyped-call]
 
 
 def _tensors(leaves: Iterable[object]) -> list[Tensor]:

@@ -33,6 +33,7 @@ from p2pgan.node.work.fl_gan import (
 )
 from p2pgan.node.work.gossip import Row
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
+from p2pgan.plan.findings import CHECK_S, checks_at_the_end
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.protocol.coordinator.settings import (
     CoordinatorSettings,
@@ -235,6 +236,7 @@ def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
         limit_s=plan.limit_s,
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
+        check_s=CHECK_S * checks_at_the_end(config),
         alone_s=config.coordinator.wait_s,
         common=sum_settings(plan, place, ways=1),
         is_plain=system.is_plain_at_workers,
@@ -290,6 +292,7 @@ def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
         is_again=sealed is not None,
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
+        check_s=CHECK_S * checks_at_the_end(config),
         is_plain=system.is_plain,
         inspect=system.coordinator_gate(),
     )

@@ -321,7 +321,7 @@ class Host:
                 around.network.hang_up(instruction.peer)
             case do.Save():
                 # Capture the random streams now, since they may advance before the save runs.
-                around.worker.give(do.Save(state=self._seal(instruction.state)))
+                around.worker.give(replace(instruction, state=self._seal(instruction.state)))
             case do.StopTraining():
                 around.worker.stop_training()
             case do.Close():

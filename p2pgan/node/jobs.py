@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Any, NamedTuple, NoReturn
 
 from p2pgan.config.scorers import Uncertainty
-from p2pgan.errors import CheckpointError, RemoteProtocolError
+from p2pgan.errors import CheckpointError, RecordError, RemoteProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.record.schema import Body, Recognition, SamplesSaved, SitesCompared
+from p2pgan.record.schema import Body, Recognition, SamplesSaved, SiteChecked, SitesCompared
 from p2pgan.types import Net
 
 Judging = do.Judge | do.Adopt | do.Describe | do.Score | do.Save
@@ -94,6 +94,10 @@ class NodeWork:
     def fingerprint(self) -> str:
         """Returns the fingerprint of a peer's generator in its last step, and else nothing."""
         return ""
+
+    def verdicts(self) -> tuple[SiteChecked, ...]:
+        """Checks the saved generator against the site's images, and returns what others learn."""
+        return ()
 
     def merge_details(self) -> Mapping[str, Mapping[str, Any]]:
         """Returns further log fields for the messages of the last `mix`, by their id."""
@@ -409,6 +413,8 @@ def _saving(work: NodeWork, job: do.Save) -> JobDone:
     """
     try:
         path = work.save(job.state)
-    except CheckpointError as error:
+        verdicts = work.verdicts() if job.checks else ()
+    except (CheckpointError, RecordError) as error:
         return JobDone(event=ev.SavingFailed(text=str(error)), error=error)
-    return JobDone(event=ev.SavingDone(path=str(path or ""), fingerprint=work.fingerprint()))
+    done = ev.SavingDone(path=str(path or ""), fingerprint=work.fingerprint(), verdicts=verdicts)
+    return JobDone(event=done)

@@ -34,6 +34,7 @@ from p2pgan.node.vectors import Attacker, Differences, VectorEncoder, attacker_o
 from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan import compatibility
+from p2pgan.plan.findings import CHECK_S, checks_at_the_end
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import has_exact_mean, push_guard
 from p2pgan.plan.plan import Plan
@@ -209,6 +210,7 @@ def _with_timing(settings: PeerSettings, plan: Plan, place: NodePlace) -> PeerSe
         limit_s=plan.limit_s,
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
+        check_s=CHECK_S * checks_at_the_end(config),
         is_scored=plan.is_scored,
         timed_scores=plan.timed_scores,
         patience=config.score.patience,

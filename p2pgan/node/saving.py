@@ -25,7 +25,7 @@ from p2pgan.node.wire import NodeKeys
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.promise import recorded_in
-from p2pgan.record.schema import RunOutcome, SamplesSaved
+from p2pgan.record.schema import RunOutcome, SamplesSaved, SiteChecked
 from p2pgan.results.finished import is_result
 from p2pgan.seeds import go_to, position
 
@@ -366,6 +366,8 @@ class NodePlace:
     """The node's keys; with `None`, nodes trust the ids that callers claim."""
     write: Callable[[Path, bytes], None] = write_checkpoint
     """Writes a file atomically, or raises `CheckpointError`."""
+    check: Callable[[], tuple[SiteChecked, ...]] = tuple
+    """Checks the saved generator against the site's images, or raises `RecordError`."""
 
     def save(self, checkpoint: Checkpoint, model: Model) -> Path:
         """Writes a checkpoint and returns its path.

@@ -38,6 +38,7 @@ from p2pgan.mixing.averaging import power_of_two
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.batches import over_budget
+from p2pgan.plan.findings import has_verdicts, inherit
 from p2pgan.plan.images import site_names
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
@@ -46,6 +47,7 @@ from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.record.schema import FaultInjected, RunStarted, Shard
 from p2pgan.record.writer import exclusive
 from p2pgan.stored.settings import FORMAT
+from p2pgan.stored.verdicts import HAS_VERDICTS
 from p2pgan.user_code import is_own
 
 SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2", "efficientnet")
@@ -72,6 +74,7 @@ def begin(plan: Plan, out: Path | None, overlay: Overlay, **about: Any) -> RunDi
         keep_private(config, directory)
         if start is not None:
             save(directory.start, start, plan.model)
+        inherit(config, directory)
         _describe(plan, overlay, directory, about)
         keep_private(config, directory)
     return directory
@@ -88,6 +91,8 @@ def _describe(plan: Plan, overlay: Overlay, directory: RunDirectory, more: dict[
         "threads": plan.threads,  # it determines the blocks, and so the rounding
         **more,
     }
+    if has_verdicts(config):
+        about[HAS_VERDICTS] = True
     if plan.model.fingerprint:
         about["fingerprint"] = plan.model.fingerprint
     if isinstance(plan, LoadedPlan) and all(map(str.isdigit, plan.nodes)):

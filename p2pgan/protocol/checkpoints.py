@@ -12,6 +12,7 @@ from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol.messages import Missing
 from p2pgan.protocol.stopping import SAVING_SHARE, Chore
 from p2pgan.protocol.vectors.gate import LatestDecisions, SavedWindow
+from p2pgan.record.schema import SiteChecked
 
 RETRY_FIRST_S: Final = 2.0
 """The first wait is short, since a full disk is often freed soon."""
@@ -91,7 +92,8 @@ class CheckpointSchedule:
     A value of 0 turns that trigger off. Under a time limit, slow checkpoints come less often.
     """
 
-    __slots__ = ("_by_time", "_every", "_every_s", "_failed", "fingerprint", "is_wanted", "problem")
+    __slots__ = ("_by_time", "_every", "_every_s", "_failed", "fingerprint", "is_wanted", "problem",
+                 "verdicts")  # fmt: skip
 
     def __init__(self, every: int, every_s: float, *, is_timed: bool) -> None:
         self._every, self._every_s = every, every_s
@@ -102,6 +104,8 @@ class CheckpointSchedule:
         """Whether a checkpoint was requested."""
         self.fingerprint = ""
         """That of the generator in the last checkpoint, once the training is over."""
+        self.verdicts: tuple[SiteChecked, ...] = ()
+        """What the site tells the others about that generator."""
         self.problem = ""
         """Why the last save failed, or an empty string."""
 

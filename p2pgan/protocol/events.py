@@ -10,6 +10,7 @@ import msgspec
 
 from p2pgan.config.scorers import Uncertainty
 from p2pgan.protocol.messages import Message
+from p2pgan.record.schema import SiteChecked
 
 
 class Value(msgspec.Struct, frozen=True):
@@ -276,6 +277,8 @@ class SavingDone(WorkDone, frozen=True, kw_only=True):
     """The path of the checkpoint; empty if there was nothing to save."""
     fingerprint: str = ""
     """The fingerprint of the saved generator, once the training is over."""
+    verdicts: tuple[SiteChecked, ...] = ()
+    """What the site tells the others about that generator, its own verdict first."""
 
 
 class SavingFailed(WorkDone, frozen=True, kw_only=True):

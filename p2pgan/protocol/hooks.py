@@ -65,6 +65,10 @@ class Hooks:
     def _grant(self, request: ev.Event) -> None:
         """Carries out the operator's request to pause, resume or score, as soon as possible."""
 
+    def _has_last_generator(self) -> bool:
+        """Returns whether the networks that are saved next are those that the site checks."""
+        return False
+
     def _saved(self) -> None:
         """Called after the final checkpoint is written, just before the node leaves the run."""
 

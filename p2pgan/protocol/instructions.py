@@ -312,6 +312,8 @@ class Save(Instruction, frozen=True, kw_only=True):
 
     state: bytes = b""
     """The machine's state; empty if the role does not resume."""
+    checks: bool = False
+    """Whether the generator is then checked against the site's images."""
 
 
 class SetTimer(Instruction, frozen=True, kw_only=True):

@@ -258,7 +258,7 @@ class Machine(Hooks, ABC):
             if self.phase is not Phase.CLOSED:
                 self._attachment.membership.fired(name)
         elif name == SAVE_TIMER and self.phase is Phase.SAVING:
-            self._core.emit(do.Save(state=self._state()))
+            self._core.emit(self._saving())
         elif name == SAVE_TIMER:
             self._want_checkpoint()
         elif name != DRAIN_TIMER:
@@ -299,7 +299,11 @@ class Machine(Hooks, ABC):
         """Writes a checkpoint during the run."""
         self._enter(Cause.KEEP_DUE)
         self._saves.begin(self._core.now)
-        self._core.emit(do.Save(state=self._state()))
+        self._core.emit(self._saving())
+
+    def _saving(self) -> do.Save:
+        checks = self._core.settings.check_s > 0 and self._has_last_generator()
+        return do.Save(state=self._state(), checks=checks)
 
     def _keeping_done(self, event: ev.SavingDone | ev.SavingFailed) -> None:
         if isinstance(event, ev.SavingDone):
@@ -330,7 +334,7 @@ class Machine(Hooks, ABC):
 
     def _record_saved(self, event: ev.SavingDone) -> None:
         self._saves.done(self._core.now)
-        self._saves.fingerprint = event.fingerprint
+        self._saves.fingerprint, self._saves.verdicts = event.fingerprint, event.verdicts
         if event.path:
             self._core.log(schema.CheckpointSaved(path=event.path, iterations=self._iterations))
 
@@ -339,7 +343,7 @@ class Machine(Hooks, ABC):
     def _save(self, cause: Cause) -> None:
         self._enter(cause)
         self._core.emit(do.CancelTimer(name=SAVE_TIMER))
-        self._core.emit(do.Save(state=self._state()))
+        self._core.emit(self._saving())
 
     def _leave(self, cause: Cause) -> None:
         """Starts the shutdown: tells the peers that this node is leaving, and waits for them to
@@ -357,8 +361,11 @@ class Machine(Hooks, ABC):
                 self._awaiting.add(peer)
         if self._attachment is not None:
             self._attachment.leave()
-        self._set_timer(DRAIN_TIMER, self._core.settings.drain_s)
+        self._set_timer(DRAIN_TIMER, self._drain_s())
         self._close_if_drained()
+
+    def _drain_s(self) -> float:
+        return self._core.settings.drain_s
 
     def _close_if_drained(self) -> None:
         if self.phase is Phase.LEAVING and not self._awaiting and not self._exchanges.outstanding:
@@ -559,10 +566,13 @@ class Machine(Hooks, ABC):
     def _farewell(self, link: Link, message: Leave | LeaveAck) -> None:
         if isinstance(message, Leave):
             self._neighborhood.leaves(link)
-            self._neighborhood.say_leave_ack(link)
+            self._answer_leave(link)
             self._left(link)
         else:
             self._awaiting.discard(link.peer)
+
+    def _answer_leave(self, link: Link) -> None:
+        self._neighborhood.say_leave_ack(link)
 
     # -- inspection --------------------------------------------------------------------------------
 

@@ -25,7 +25,7 @@ from typing import Annotated, Final, Literal, get_args
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from p2pgan.record.schema import Account, MissingReason
+from p2pgan.record.schema import Account, CheckOutcome, MissingReason
 from p2pgan.types import MOST_WEIGHT, Net
 
 PROTOCOL_VERSION: Final = 9
@@ -130,6 +130,9 @@ Ballot = tuple[Name, Name, Score]
 Share = tuple[Name, Annotated[float, msgspec.Meta(ge=0, le=2)]]
 Shares = Annotated[tuple[Share, ...], msgspec.Meta(max_length=MAX_LISTED)]
 """Nodes with their shares of some networks. Rounding may take a share slightly beyond 1."""
+
+MAX_LEAKS: Final = 3
+"""The most sites with a leak that a vote names."""
 
 MAX_MISSING: Final = 8
 """The most missing nodes that a vote names."""
@@ -467,6 +470,10 @@ class Confirm(_Message, frozen=True, kw_only=True, tag="confirm"):
     """Whether the sender wants the receiver's `Confirm`."""
     missing: Missing = ()
     """The nodes that the result lacks, as far as the sender knows."""
+    passes: Annotated[bytes, msgspec.Meta(max_length=MAX_LOG_BYTES)] = b""
+    """A byte for each member, which tells whether its check has passed the generator."""
+    leaks: Annotated[tuple[Name, ...], msgspec.Meta(max_length=MAX_LEAKS)] = ()
+    """Sites that have found a leak in it."""
     reach: Mark = 0
     """As in `Branch`."""
 
@@ -864,6 +871,9 @@ class Leave(_Message, frozen=True, kw_only=True, tag="leave"):
 
 class LeaveAck(_Message, frozen=True, kw_only=True, tag="leave_ack"):
     """Acknowledges a `Leave`. The sender has no more data in flight to the leaving node."""
+
+    verdict: CheckOutcome | None = None
+    """From a worker, the outcome of its check at the end of the run."""
 
 
 News = Trained | Waits | Votes

@@ -358,6 +358,8 @@ class NodeSettings:
     """Longest wait for all neighbors at the start."""
     drain_s: float = 5.0
     """Longest wait for the peers before we close."""
+    check_s: float = 0.0
+    """Longest wait for the sites' checks of the last generator; 0 if they make none."""
     is_again: bool = False
     """Whether this is a restart, so that peers may still know our previous boot."""
     around: OverlaySettings | None = None

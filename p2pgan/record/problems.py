@@ -64,6 +64,8 @@ KINDS: Final = {
         "start all nodes anew"),
     "left_out": Kind(0, 0, "the networks of {} were out of line, and were left out",
         "check the settings, the images and the machine there", True),
+    "leaks": Kind(0, 0, "the check at {} has found a leak, so no site may release the generator",
+        "train on more images or for less long; `p2pgan audit` at that site shows the evidence"),
     "nears_images": Kind(0, 0, "the samples of {} have begun to near the training images",
         "train for less long or on more images, and run `p2pgan audit` before a release"),
     "disagrees": Kind(0, 0, "the images of {} contradict those of the other sites"),
@@ -104,11 +106,6 @@ def status_of(problems: Iterable[Problem], *, has_own_images: bool) -> int:
     kinds = (kind for code, kind in KINDS.items() if code in codes)
     statuses = (kind.own_status if has_own_images else kind.status for kind in kinds)
     return next((status for status in statuses if status != SUCCEEDED), SUCCEEDED)
-
-
-def nears_images(outcome: RunOutcome | None) -> bool:
-    """Returns whether a run has found that its samples near its training images."""
-    return outcome is not None and any(one.code == "nears_images" for one in outcome.problems)
 
 
 def is_lasting(outcome: RunOutcome) -> bool:
@@ -235,7 +232,7 @@ def next_command(outcome: RunOutcome, run: Path, model: str) -> str:
     if not (outcome.state == "finished" and outcome.fingerprint and model):
         return f"p2pgan logs summary {shell_word(run)}"
     code = " --model FILE.py:NAME" if is_own(model) else ""
-    if nears_images(outcome):  # `sample` may refuse
+    if {"leaks", "nears_images"} & {one.code for one in outcome.problems}:  # `sample` may refuse
         return f"p2pgan audit {shell_word(run)}{code}"
     return f"p2pgan sample {shell_word(run)}{code} --count 1000 --out samples"
 

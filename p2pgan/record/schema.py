@@ -527,6 +527,18 @@ class Confirmed(Body, frozen=True, kw_only=True):
     of its problem."""
 
 
+CheckOutcome = Literal["leak", "inconclusive", "no leak found"]
+
+
+class SiteChecked(Body, frozen=True, kw_only=True):
+    """A site has checked the last generator against its own images, or has told the node so."""
+
+    site: str
+    """That site's node."""
+    outcome: CheckOutcome
+    """`inconclusive` means that it has found no leak, with too few held-out images."""
+
+
 class Scores(Body, frozen=True, kw_only=True):
     """The node's generator was scored."""
 
@@ -771,6 +783,7 @@ AnyBody = (
     | Agreed
     | Averaged
     | Confirmed
+    | SiteChecked
     | Scores
     | Evaluated
     | Quality

@@ -45,6 +45,8 @@ class ChosenNode:
     """The name of the node's site."""
     _unranked: str = ""
     """Why the lowest score does not make it the best node."""
+    lacks_tests: bool = False
+    """Whether the scores rest on too few test images to say anything."""
 
     def __str__(self) -> str:
         who = f"node {printable(self.node)}"
@@ -113,7 +115,10 @@ def taken(run: Run, node: str | None) -> ChosenNode:
     why = history.comparability.obstacle(finite, of_all=True)
     if not (why or stand_apart(finite, of_all=all(one.fid_all for one in finite.values()))[0]):
         why = "others score as well, within the uncertainty"
-    return ChosenNode(best, among, fid, score.ms, score.samples, scorer, fid_all, at, site, why)
+    unsure = score.uncertainty
+    lacks_tests = unsure is not None and unsure.margin is None and fid_all is None
+    figures = fid, score.ms, score.samples, scorer, fid_all
+    return ChosenNode(best, among, *figures, at, site, why, lacks_tests)
 
 
 def _collapsed(run: Run) -> set[str]:

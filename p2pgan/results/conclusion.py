@@ -18,19 +18,21 @@ from torch import Tensor
 from p2pgan import image_product
 from p2pgan.data.datasets import OWN, SITES, Dataset
 from p2pgan.devices import in_float64
-from p2pgan.errors import CheckpointError
+from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.gan.checkpoint import load, save
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.gan.scoring.search import Search, in_parts
+from p2pgan.plan import findings
 from p2pgan.plan.fingerprint import fingerprint_of
-from p2pgan.plan.inheritance import header_of_start
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import has_exact_mean
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.scoring import spread_out
 from p2pgan.plan.situation import has_own_images
+from p2pgan.record import release
 from p2pgan.record.outcome import Facts, assess
+from p2pgan.record.release import Verdict
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import Problem, RunOutcome, Scores
 from p2pgan.record.verdict import LEEWAY
@@ -43,8 +45,8 @@ _EXAMINED_MAX: Final = 3
 _SAMPLES, _REAL = 200, 200
 """The samples of each generator, and the real images that show how near chance comes."""
 
-_NEARING_ITERATIONS_MIN, _PASSES_MIN = 200, 30
-"""A run is examined only if it is this long, and has shown each image of a node this often."""
+_PASSES_MIN: Final = 30
+"""A run is examined only if it has shown each image of a node this often."""
 
 
 def independent_tests(data: Dataset, rng: np.random.Generator) -> np.ndarray:
@@ -64,7 +66,7 @@ def may_near(plan: LoadedPlan, iterations: int) -> bool:
     if not sizes:
         return False
     has_repeated = iterations * (config.batch_size or 1) >= _PASSES_MIN * min(sizes)
-    return config.start_from is not None or (has_repeated and iterations >= _NEARING_ITERATIONS_MIN)
+    return config.start_from is not None or (has_repeated and iterations >= findings.ITERATIONS_MIN)
 
 
 def examined(plan: LoadedPlan, fingerprints: Mapping[str, str]) -> dict[str, str]:
@@ -117,19 +119,16 @@ def nearing(plan: LoadedPlan, generators: Mapping[str, Tensor]) -> list[Problem]
     return [Problem(code="nears_images", nodes=[*shares], text=text)]
 
 
-def inherited_nearing(plan: LoadedPlan) -> list[Problem]:
-    """Returns a problem if the run starts from a generator that has had this one.
-
-    The search sees only this run's images, and not those that the generator has learned earlier.
-    """
-    header = header_of_start(plan.config)
-    try:
-        problems = msgspec.convert(header.outcome, RunOutcome).problems if header else []
-    except msgspec.ValidationError:  # the checkpoint is not that of an ended run
-        return []
-    text = "this run continues one whose samples had begun to near its training images"
-    has_neared = any(problem.code == "nears_images" for problem in problems)
-    return [Problem(code="nears_images", text=text)] if has_neared else []
+def record_search(
+    plan: LoadedPlan, directory: RunDirectory, found: list[Problem], iterations: int
+) -> None:
+    """Stores what `nearing` has `found`. A search of a few generators clears no finding."""
+    if found:
+        verdict = msgspec.structs.replace(findings.of_own_images(directory), text=found[0].text)
+        verdict = msgspec.structs.replace(verdict, images=findings.digests_of(plan.dataset))
+    else:
+        verdict = Verdict(outcome="no leak found", check="search", iterations=iterations)
+    release.store(directory, findings.dated(verdict))
 
 
 VARIETY_IMAGES: Final = 32
@@ -252,11 +251,8 @@ def conclude(
         if isinstance(plan, LoadedPlan) and vector_P.isfinite().all():
             is_result = node in ended or node not in facts.nodes
             facts.problems += _gaps(plan, vector_P, node) if is_result else ()
-    if isinstance(plan, LoadedPlan) and not facts.is_interrupted and may_near(plan, iterations):
-        results = [node for node in saved if node in ended or node not in facts.nodes]
-        if some := examined(plan, {node: facts.fingerprints[node] for node in results}):
-            vectors = {n: load(directory.checkpoint(some[n]), plan.model).generator for n in some}
-            facts.problems += nearing(plan, vectors) or inherited_nearing(plan)
+    if isinstance(plan, LoadedPlan) and saved:
+        facts.problems += _searched(plan, directory, facts.fingerprints, iterations)
     if isinstance(plan, LoadedPlan) and not facts.is_interrupted:
         facts.problems += ruined(plan, directory, saved)
     if plan.config.final != "none" and not facts.is_interrupted:
@@ -270,7 +266,28 @@ def conclude(
     for path in map(directory.checkpoint, saved if isinstance(plan, LoadedPlan) else ()):
         with suppress(CheckpointError):  # on a full disk, the networks stay as they are
             save(path, replace(load(path, plan.model), outcome=fields), plan.model)
+    findings.mark_checkpoints(directory.checkpoint(node).parent for node in saved)
     return outcome
+
+
+def _searched(
+    plan: LoadedPlan, directory: RunDirectory, fingerprints: Mapping[str, str], iterations: int
+) -> list[Problem]:
+    """Searches the saved generators for copies if that is worth its time, and stores the result."""
+    some = examined(plan, fingerprints) if may_near(plan, iterations) else {}
+    vectors = {n: load(directory.checkpoint(some[n]), plan.model).generator for n in some}
+    found = nearing(plan, vectors) if vectors else []
+    try:
+        if findings.has_verdicts(plan.config):
+            record_search(plan, directory, found, iterations)
+        stored = release.stored(directory)
+    except RecordError as error:
+        return [*found, Problem(code="failed", text=str(error))] if found else []
+    if not found and any(one.outcome == "leak" and not one.generator for one in stored):
+        text = "this run continues weights that may leak their training images"
+        left = (findings.findings_in(directory.checkpoint(node)) for node in fingerprints)
+        return [Problem(code="nears_images", text=text)] if any(left) else []
+    return found
 
 
 def unusable(plan: Plan, vector_P: Tensor, node: str, iterations: int) -> list[Problem]:

@@ -22,8 +22,9 @@ import msgspec
 import numpy as np
 
 from p2pgan import __version__, image_product
-from p2pgan.config.image_form import Meaning, Units, units_of
+from p2pgan.config.image_form import COMMON_READING, Meaning, Units, units_of
 from p2pgan.config.scorers import worded
+from p2pgan.config.toml import value_of
 from p2pgan.data.datasets import OWN, is_public
 from p2pgan.data.sheets import mask_file, png_sheet
 from p2pgan.errors import ConfigError, RecordError
@@ -34,12 +35,12 @@ from p2pgan.gan.modules.model import has
 from p2pgan.gan.sampler import Sampler, Shares, array_values, even_shares, pairs, unknown_classes
 from p2pgan.guarantee import ELSEWHERE
 from p2pgan.plan.fingerprint import digest_of
-from p2pgan.plan.inheritance import earlier_iterations
+from p2pgan.plan.inheritance import earlier_iterations, for_other_site
 from p2pgan.plan.slots import follow_names
 from p2pgan.record.rundir import to_json
 from p2pgan.results.best_node import ChosenNode
 from p2pgan.results.saved import Run
-from p2pgan.results.stored_privacy import audit_of, guarantee_here
+from p2pgan.results.stored_privacy import audit_of, checks_of, guarantee_here
 from p2pgan.seeds import stream
 from p2pgan.stored.results import common_guarantee, export_entries, has_slots_from_names
 from p2pgan.system.limits import usable_cores
@@ -276,7 +277,7 @@ def export(run: Run, taken: ChosenNode, out: Path, found: dict[str, Any] | None)
         "range": [-1, 1],
         "classes": names,
         "missing_classes": [names[k] for k in unknown],
-        "scores": None if taken.fid is None else scores,
+        "scores": None if taken.fid is None or taken.lacks_tests else scores,
         "copies": found,
         "usage": usage(generator, Path(out.name), label, note).splitlines(),
         "p2pgan": __version__,
@@ -290,7 +291,9 @@ def export(run: Run, taken: ChosenNode, out: Path, found: dict[str, Any] | None)
     if units := units_of(config.site.units):
         about["source_range"] = [units.black, units.white]
     about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run)}
-    about["audit"] = audit_of(run, taken.node, about["digest"])
+    about |= {"audit": audit_of(run, taken.node), "checks": checks_of(run, taken.node)}
+    if not is_public(config):
+        about["preparation"] = _preparation(run)
     # Scores and copies are measured on real images, without noise.
     if config.privacy.is_on or about["privacy"]:
         about |= {"scores": None, "copies": None}
@@ -306,12 +309,22 @@ def export(run: Run, taken: ChosenNode, out: Path, found: dict[str, Any] | None)
             about["slots_follow_names"] = True
             run.say("warning: whoever knows a site's name can find its part of this generator")
     if run.is_single:
-        about = {key: about[key] for key in about if key not in ("latent", "range", "copies")}
+        about = {
+            key: about[key] for key in about if key not in ("latent", "range", "copies", "checks")
+        }
         about |= {"input_shape": about.pop("image_shape"), "classes": config.classes}
         if task is not None:  # its batches may have any form
             del about["input_shape"]
         about = worded(about, config.scorer)
     return Export(encode(generator, out.suffix, to_json(about)), usage(generator, out, label, note))
+
+
+def _preparation(run: Run) -> dict[str, Any]:
+    """Returns the settings with which `p2pgan data check` prepares real images as the run did."""
+    channels, side, _ = run.model.image_shape
+    settings = for_other_site({key: value_of(run.config, key) for key in COMMON_READING})
+    given = {key: value for key, value in settings.items() if value is not None}
+    return {"size": side, "site.color": "color" if channels > 1 else "gray", **given}
 
 
 def _all_iterations(run: Run, checkpoint: Checkpoint) -> int:

@@ -13,17 +13,20 @@ import numpy as np
 from p2pgan.config.scorers import worded
 from p2pgan.config.training import ReplayConfig
 from p2pgan.config.values import check
-from p2pgan.data.datasets import OWN
+from p2pgan.data.datasets import OWN, is_public
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.paths import remember, remembered
 from p2pgan.pixels import Indices
+from p2pgan.plan import findings
 from p2pgan.plan.fingerprint import digest_of
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import keep_private
+from p2pgan.record.release import Verdict
 from p2pgan.record.rundir import to_json, withdrawn, write_text_atomic
+from p2pgan.results.conclusion import may_near, nearing
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import held_out_of
 from p2pgan.types import COORDINATOR
@@ -54,7 +57,7 @@ def personalise(
         rates = dict.fromkeys(("learning_rate_g", "learning_rate_d"))
         train = msgspec.structs.replace(train, learning_rate=rate, **rates)
     prepared = run.prepared(data_dir, run.config.score, data, trains=True)
-    personal, rows = {}, {}
+    personal, rows, suspicions = {}, {}, []
     for node in nodes:
         source = COORDINATOR if run.saved_nodes == [COORDINATOR] else node
         shared, whole = run.checkpoint(source), prepared(node)
@@ -77,6 +80,14 @@ def personalise(
             iterations=shared.iterations + iterations,
             local=tuning.local_state(node),
         )
+        if not is_public(config) and may_near(tuning, iterations):
+            images = findings.digests_of(whole.dataset)
+            suspicions += [
+                Verdict(
+                    outcome="leak", check="search", images=images, text=one.text, is_personal=True
+                )
+                for one in nearing(whole, {node: personal[node].generator})
+            ]
         judges = {"own": replace(whole, tests={node: own_tests(whole, node)})}
         if config.dataset != OWN:
             judges["everybody"] = replace(whole, tests={})
@@ -87,10 +98,13 @@ def personalise(
             }
             for whose, judge in judges.items()
         }
+    for suspicion in suspicions:
+        findings.record(run.directory, suspicion)
     for node, networks in personal.items():
         if data is not None:
             remember(run.directory.path, digest_of(networks.generator), data)
         save(replace(run, kept="personal").file(node), networks, run.model)
+    findings.mark_checkpoints(run.file(node).parent for node in personal)
     document = {"scorer": run.config.scorer, "iterations": iterations, "nodes": rows}
     write_text_atomic(run.directory.path / "personal.json", to_json(worded(document)))
     return document

@@ -20,6 +20,7 @@ from p2pgan.files import made_whole, private
 from p2pgan.gan.sampler import Sampler, stretched
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.paths import data_dir, remembered
+from p2pgan.plan.findings import of_own_images
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.placement import device_of
 from p2pgan.plan.splits import stored_splits
@@ -227,7 +228,12 @@ def split_doubt(run: Run, node: str, data: Dataset, *, is_given: bool = False) -
     return next((doubt for doubt in (UNKNOWN, CHANGED) if doubt in doubts), "")
 
 
-def has_all_images(run: Run, node: str, data: Dataset) -> bool:
+def sites_in(run: Run, node: str, data: Dataset) -> tuple[str, ...]:
+    """Returns the nodes of this machine if `data` has all their images, and else none."""
+    return of_own_images(run.directory).sites if _has_all_images(run, node, data) else ()
+
+
+def _has_all_images(run: Run, node: str, data: Dataset) -> bool:
     """Whether `data` has each site's images as they were trained on.
 
     It may have more, such as those of a site that has withdrawn and whose record is erased.

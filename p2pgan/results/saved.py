@@ -43,6 +43,7 @@ from p2pgan.plan.scoring import sample_noise, spread_out
 from p2pgan.plan.splits import stored_splits
 from p2pgan.plan.start import stored_config
 from p2pgan.plan.systems import system_of
+from p2pgan.record.release import shown_until
 from p2pgan.record.rundir import RunDirectory, check_erased, withdrawn
 from p2pgan.results.summary import quality_summary
 from p2pgan.stored.results import latent_stream
@@ -496,6 +497,8 @@ class Run:
 
         _make_folder(self.directory.pictures)
         shown = [] if self.is_single else spread_out(self.saved_nodes, PICTURED_NODES)
+        until = shown_until(self.directory)  # the folder is passed on
+        shown = [node for node in shown if self.checkpoint(node).iterations <= until]
         images = {node: self.images(node, PICTURED_SAMPLES, self.config.seed) for node in shown}
         return draw_run(self.directory, self.overlay, self.config.algorithm, images)
 

@@ -1,10 +1,9 @@
 """Reads what a run's directory says about privacy: its guarantee and an audit's verdict."""
 
+from collections import Counter
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
-
-import msgspec
+from typing import Any, Final
 
 from p2pgan import guarantee
 from p2pgan.data.datasets import DATASETS
@@ -12,43 +11,55 @@ from p2pgan.errors import ConfigError, DataError
 from p2pgan.files import is_file
 from p2pgan.gan.privacy import epsilon
 from p2pgan.guarantee import Guarantee, Unit
+from p2pgan.plan.findings import has_verdicts, verdicts_on
+from p2pgan.plan.fingerprint import digest_of, fingerprint_of
+from p2pgan.record import release
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import training_images
 from p2pgan.stored.privacy import logged_epsilon, unrecorded
 from p2pgan.text.notes import unheard
 from p2pgan.types import COORDINATOR
 
-
-def audit_of(run: Run, node: str, digest: str) -> dict[str, Any] | None:
-    """Returns the stored verdict of an audit of the generator with this `digest`, if there is one.
-
-    A leak counts at every node that has this generator. Any other verdict counts only at the
-    audited node, and only if it says which sites it covers.
-    """
-    if leaks := found_leaks(run, node, digest):
-        return next(iter(leaks.values()))
-    own = _verdict_in(verdict_file(run, node))
-    return own if own.get("digest") == digest and "scope" in own else None
+VERDICTS: Final = {
+    "leak": "Do not release this generator: the checks have found a leak.",
+    "inconclusive": "The audit cannot tell whether this generator leaks: its checks were too weak.",
+    "no leak found": "The checks have found no leak. That is no proof that there is none.",
+}
+"""What an audit says, by its outcome, the gravest first."""
 
 
-def verdict_file(run: Run, node: str) -> Path:
-    """Returns where the verdict on a node's generator is stored. Each checkpoint has its own."""
-    path = run.file(node)
-    return path.with_name("audit.json" if path.stem == "checkpoint" else f"audit.{path.stem}.json")
+def sites_of(run: Run) -> list[str]:
+    """Returns the nodes that hold images."""
+    return [node for node in run.overlay.nodes if node != COORDINATOR]
 
 
-def found_leaks(run: Run, node: str, digest: str) -> dict[Path, dict[str, Any]]:
-    """Returns the verdicts of a leak in the generator with this `digest`, by their files."""
-    paths = [verdict_file(run, node), *sorted(run.directory.path.glob("nodes/*/audit*.json"))]
-    verdicts = {path: _verdict_in(path) for path in paths}
-    leak = {"outcome": "leak", "digest": digest}
-    return {path: one for path, one in verdicts.items() if leak.items() <= one.items()}
+def audit_of(run: Run, node: str) -> dict[str, Any] | None:
+    """Returns what an export tells of the audits of a node's generator, if it has had one."""
+    digest = digest_of(run.checkpoint(node).generator)
+    verdicts = verdicts_on(run.file(node))
+    own = [one for one in verdicts if one.check == "audit" and digest.startswith(one.generator)]
+    leaks = [one for one in release.open_findings(verdicts, digest[:16]) if one in own]
+    passes = [one for one in own if one.outcome != "leak"]
+    if not (told := leaks or sorted(passes, key=lambda one: len(one.sites))):
+        return None
+    outcome, is_whole = told[-1].outcome, {*sites_of(run)} <= {*told[-1].sites}
+    scope = "all sites" if is_whole else "one site"
+    return {"outcome": outcome, "verdict": VERDICTS[outcome], "digest": digest, "scope": scope}
 
 
-def _verdict_in(path: Path) -> dict[str, Any]:
-    with suppress(OSError, msgspec.DecodeError):
-        return msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
-    return {}
+def checks_of(run: Run, node: str) -> dict[str, int] | None:
+    """Counts the sites by their verdict on a node's generator; `None` if sites make no checks."""
+    if not has_verdicts(run.config):
+        return None
+    generator = fingerprint_of(run.checkpoint(node).generator)
+    known = release.by_site(verdicts_on(run.file(node)), generator)
+    outcomes = Counter(one.outcome for one in known.values())
+    return {
+        "sites": len({*sites_of(run), *known}),
+        "passed": len(known) - outcomes["leak"],
+        "of_them_with_too_few_test_images": outcomes["inconclusive"],
+        "found_a_leak": outcomes["leak"],
+    }
 
 
 def guarantee_here(run: Run) -> Guarantee | None:

@@ -19,6 +19,8 @@ import numpy.typing as npt
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
 from p2pgan.paper import COLUMN_INCHES, marker, new_figure, short, styled
+from p2pgan.record.release import shown_until
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import SamplesSaved
 from p2pgan.text.escaping import without_mathtext
 
@@ -139,8 +141,11 @@ def file_inside(folder: Path, path: Path) -> Path | None:
 def saved_sheet(folder: Path, saved: SamplesSaved, bytes_max: float = math.inf) -> bytes:
     """Returns the samples that a record points to, as a PNG file with gaps between them.
 
-    The result is empty if the file is missing, too large, no PNG, or outside the run's `folder`.
+    The result is empty if the file is missing, too large, no PNG, or outside the run's `folder`,
+    and if it may show copies of private images.
     """
+    if saved.iterations > shown_until(RunDirectory(folder)):
+        return b""
     data = png_inside(folder, folder / saved.path, bytes_max)
     smoothed = data and smoothed_sheet(data, saved.count, saved.columns)
     return smoothed if len(smoothed) <= bytes_max else data

@@ -16,7 +16,6 @@ from p2pgan.files import natural
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.picture import overlay_figure
 from p2pgan.paper import SCORES, color_bar, new_figure, publish, ramp, short, styled
-from p2pgan.record.problems import nears_images
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import Recognitions, ScorePoint
 from p2pgan.text.escaping import without_mathtext
@@ -152,7 +151,7 @@ def draw_run(
     """
     figures, state = {}, RunState.read(directory)
     summary, recognitions = state.summary(), state.recognitions
-    if images and not nears_images(state.outcome()):  # the folder is passed on
+    if images:
         names = {COORDINATOR: COORDINATOR, **site_names(directory)}
         rows = {
             names.get(node, f"node {node}"): images[node] for node in sorted(images, key=natural)

@@ -1,7 +1,6 @@
 """The audit flags a generator that copies, and only such a one."""
 
 import json
-from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -10,7 +9,6 @@ from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
 from p2pgan.gan.scoring.leaks import Attack, Estimate
-from p2pgan.images.audit.report import _store
 from tests.sites import write_sites
 from tools.studies.audit import patterns
 
@@ -104,21 +102,3 @@ def test_an_audit_of_other_images_than_those_of_the_training_does_not_pass(tmp_p
     found = json.loads(done("audit run --json --force"))
     assert found["outcome"] == "inconclusive"
     assert "have changed" in found["answers"]["reasons"][0]
-
-
-@pytest.mark.parametrize(
-    ("first", "second", "kept"),
-    [
-        (("all sites", "inconclusive"), ("one site", "no leak found"), 0),
-        (("one site", "leak"), ("one site", "no leak found"), 0),
-        (("all sites", "no leak found"), ("one site", "leak"), 1),
-        (("one site", "inconclusive"), ("one site", "no leak found"), 1),
-    ],
-)
-def test_an_audit_of_one_site_does_not_clear_the_others(tmp_path, first, second, kept):
-    directory = SimpleNamespace(path=tmp_path)
-    run = SimpleNamespace(directory=directory, file=lambda _: tmp_path / "checkpoint.safetensors")
-    verdicts = [{"scope": scope, "outcome": one, "digest": "d"} for scope, one in (first, second)]
-    for verdict in verdicts:
-        _store(run, "0", verdict)
-    assert json.loads((tmp_path / "audit.json").read_text()) == verdicts[kept]

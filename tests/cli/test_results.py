@@ -231,7 +231,8 @@ def library(monkeypatch):
         "images.audit.report": ["audit"],
         "results.run_evaluation": ["Evaluation", "quality_document"],
         "results.generators": ["choose", "interpolation", "write_gif"],
-        "images.release.releasing": ["write_export", "sampler_for_release"],
+        "images.release.exporting": ["write_export"],
+        "images.release.gate": ["sampler_for_release"],
         "results.personal": ["personalise"],
     }.items():
         for name in names:

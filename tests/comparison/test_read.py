@@ -11,7 +11,7 @@ from p2pgan.comparison.read import GridResults, fits, labeled, read
 from p2pgan.comparison.results import write_results
 from p2pgan.comparison.tables import to_markdown
 from p2pgan.errors import RecordError
-from p2pgan.images.release.releasing import sampler_for_figure
+from p2pgan.images.release.gate import sampler_for_figure
 from tests.comparison.summaries import summary as whole_summary
 
 

@@ -12,7 +12,7 @@ from p2pgan.comparison.play import compare
 from p2pgan.comparison.results import write_results
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.images.release.releasing import sampler_for_figure
+from p2pgan.images.release.gate import sampler_for_figure
 from p2pgan.record.rundir import skimmed_gulps
 from p2pgan.views import summary as reading_of_logs
 from tests.comparison.summaries import summary

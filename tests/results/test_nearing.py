@@ -114,4 +114,4 @@ def test_a_run_that_copies_is_not_told_to_go_on_and_passes_its_warning_on(tmp_pa
     assert "p2pgan audit" in first.output
     assert "--resume" not in first.output
     second = CliRunner().invoke(app, "train many.npz --from first -i 20 --out second")
-    assert "continues one whose samples had begun to near" in second.output
+    assert "continues weights that may leak" in second.output

@@ -38,6 +38,7 @@ from p2pgan.overlay.group_file import (
     listed_in,
 )
 from p2pgan.paths import remembered
+from p2pgan.plan.findings import start_file
 from p2pgan.plan.inheritance import OF_PATIENTS, StartFile, earlier_config, earlier_iterations
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import stored_config
@@ -266,7 +267,7 @@ class AgreedStart:
         if edition and edition.history.editions and not self.continues:
             message = "this edition of the group file begins a new generator"
             raise ConfigError(message=message, at="--from", hint="leave `--from` out")
-        named = StartFile.read(path)
+        named = start_file(path)
         self.choice = hashlib.sha256(os.fsencode(f"{named.fingerprint} {path}")).hexdigest()
         is_repeated = edition is not None and edition.has_begun_from(self.choice, path)
         if edition and is_repeated:
@@ -305,7 +306,7 @@ class AgreedStart:
         outcome = stored_outcome(run.directory, node)
         if outcome and _UNUSABLE & {problem.code for problem in outcome.problems}:
             return
-        file = StartFile.read(path).after(earlier_iterations(run.directory, config))
+        file = start_file(path).after(earlier_iterations(run.directory, config))
         # A worker's checkpoint holds its own update instead of the result.
         has_ended = bool(file.header.outcome or file.networks.withdrawn_slots)
         is_whole = is_result(outcome) and has_ended and not is_worker

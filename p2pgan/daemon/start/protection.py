@@ -25,6 +25,7 @@ from p2pgan.files import write_atomic
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.saving import Ledger
 from p2pgan.overlay.group_file import value_text
+from p2pgan.plan.findings import checks_at_the_end
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.promise import SUMS_FILES
 from p2pgan.plan.situation import has_own_images
@@ -114,6 +115,8 @@ def _sent(config: RunConfig) -> Iterator[str]:
         yield "the name and number of patients of each smaller class (`site.small_groups`)"
     if config.score.shared:
         yield f"blinded statistics of its test images{', with noise added' * config.privacy.is_on}"
+    if checks_at_the_end(config):
+        yield "its verdict on the last generator: whether that leaks its images"
     if readers := config.daemon.readers:
         yield f"its log, to {'all who may connect' if '*' in readers else names_text(readers)}"
     yield "its name, address, settings and progress"

@@ -66,6 +66,8 @@ class Subject:
     """For each site of a simulation, a function that returns its images."""
     is_complete: bool = False
     """Whether these are the images of all sites of the run."""
+    is_of_node: bool = False
+    """Whether they are the own images of the audited daemon."""
     has_own_images: bool = True
     """Whether the sites have images of their own, and not shards of one data set."""
 
@@ -90,9 +92,8 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     data, table = plan.dataset, plan.size_table
     classes = plan.own_classes or plan.class_names or LABELS.get(data.name, ())
     if is_own_site:
-        has_slot = overlay_tells_slots(run.directory.path)
-        site = _site(node, data, _of_node(run, plan, whole, node) if has_slot else all_parts(whole))
-        return Subject(data=data, sites=[site], classes=classes)
+        site = own_site(run, plan, whole, node)
+        return Subject(data=data, sites=[site], classes=classes, is_of_node=True)
     names = site_names(config, plan.nodes) | Sharing(run.directory, is_named=False).names
     if not plan.tests:  # the nodes have shards of one data set, and no names but their ids
         names = {one: f"node {one}" for one in names}
@@ -112,6 +113,13 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
         is_complete=True,
         has_own_images=bool(plan.tests),
     )
+
+
+def own_site(run: Run, plan: LoadedPlan, whole: Sampler, node: str) -> Site:
+    """Returns the site of a daemon, whose images are those of `plan`."""
+    has_slot = overlay_tells_slots(run.directory.path)
+    sampler = _of_node(run, plan, whole, node) if has_slot else all_parts(whole)
+    return _site(node, plan.dataset._without_void(), sampler)
 
 
 def _site(name: str, data: Dataset, sampler: Sampler) -> Site:

@@ -16,12 +16,20 @@ import torch
 from torch import Tensor
 
 from p2pgan.data.datasets import Dataset
-from p2pgan.gan.scoring.leaks import FALSE_ALARM, FoundCopies, chance_of_preference, thumbnails
+from p2pgan.gan.scoring.alignment import centers
+from p2pgan.gan.scoring.leaks import (
+    FALSE_ALARM,
+    Attack,
+    FoundCopies,
+    chance_of_preference,
+    thumbnails,
+)
 from p2pgan.gan.scoring.quality import NEAR, Copies, nearest_neighbors
 from p2pgan.gan.scoring.search import (
     DUPLICATE_MAX,
     Matches,
     Search,
+    are_blank,
     are_duplicates,
     in_parts,
     shrunk,
@@ -89,7 +97,7 @@ class CopyCheck:
         self._training = thumbnails(data.images)
         self._search = Search(in_parts(data.images), self._patients)
         self._firsts = one_of_each(self._patients.numpy(), rng)[:calibrating]
-        self._tests = self._independent_tests()
+        self._tests, self._members_max = self._independent_tests(), LOOKED_UP
 
     @property
     def count(self) -> Copies:
@@ -119,6 +127,24 @@ class CopyCheck:
             distances_K, places_K = self._nearest(shrunk(queries_KCHW))
             are_copies_K |= (distances_K < self._copy_distance) & ~are_blank_M[places_K]
         return are_copies_K.numpy()
+
+    def attack(self) -> Attack:
+        """Guesses that an image was used for training if a sample is near it."""
+        samples_KD = thumbnails(self.samples).flatten(1)
+        members_M, controls_M = (
+            -torch.cdist(images[are_used].flatten(1), samples_KD).amin(1)
+            for images, are_used in self._attacked
+        )
+        return Attack.of(members_M, controls_M, self._sites)
+
+    @cached_property
+    def _attacked(self) -> tuple[tuple[Tensor, Tensor], tuple[Tensor, Tensor]]:
+        """The training and the held-out images of the attacks, with masks of those that count."""
+        members = self._training[self._firsts[: self._members_max]]
+        tests = thumbnails(self.data.test_images[self._tests])
+        is_member, is_control = (~are_blank(centers(x).flatten(1)) for x in (members, tests))
+        is_member &= self._are_distinct[0][: len(members)]
+        return (members, is_member), (tests, is_control & self._are_distinct[1])
 
     def _nearest(self, thumbnails_KCHW: Tensor) -> tuple[Tensor, Tensor]:
         """Returns the plain distance to the nearest training image, and its place."""

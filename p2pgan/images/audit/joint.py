@@ -143,21 +143,31 @@ class JointAuditor:
             torch.from_numpy(labels[places]).long() * bool(self._model.classes),
         )
 
-    def attacks(self) -> Iterator[tuple[str, Attack, Attack]]:
-        """Yields the name of each attack on the generator, and its two results."""
-        if not len(self._tests):
-            return
+    @cached_property
+    def _asked(self) -> tuple[list[JointGenerator], Described, Tensor]:
+        """The site's parts of the generator, its real images, and their classes."""
         network = cast(ModuleNetwork, self._model.generator)
         vectors = self._sampler.generators.values()
         parts = [cast(JointGenerator, network.with_weights(one)) for one in vectors]
         real = Described._make(map(torch.cat, zip(*self._real, strict=True)))
-        labels = torch.tensor(sorted({*real.labels_B.tolist()}))
-        drawn = [self._draws(one, labels.repeat_interleave(_DRAWS)) for one in parts]
-        yield "how well a description fits the prior", *self._by_fit(real, drawn)
-        each = min(_SAMPLES, _SAMPLES_MAX // len(labels))
-        made = [self._redescribed(one, labels.repeat_interleave(each)) for one in parts]
-        yield "how well a description fits those of samples", *self._by_fit(real, made)
-        yield "how well the decoder remakes an image", *self._by_remaking(parts[0], real)
+        return parts, real, torch.tensor(sorted({*real.labels_B.tolist()}))
+
+    def attacks_on_weights(self) -> Iterator[tuple[str, Attack, Attack]]:
+        """Yields the name and the two results of each attack that needs no samples."""
+        if len(self._tests):
+            parts, real, labels = self._asked
+            drawn = [self._draws(one, labels.repeat_interleave(_DRAWS)) for one in parts]
+            yield "how well a description fits the prior", *self._by_fit(real, drawn)
+            yield "how well the decoder remakes an image", *self._by_remaking(parts[0], real)
+
+    def attacks(self) -> Iterator[tuple[str, Attack, Attack]]:
+        """Yields those attacks, and the one on the descriptions of samples."""
+        yield from self.attacks_on_weights()
+        if len(self._tests):
+            parts, real, labels = self._asked
+            each = min(_SAMPLES, _SAMPLES_MAX // len(labels))
+            made = [self._redescribed(one, labels.repeat_interleave(each)) for one in parts]
+            yield "how well a description fits those of samples", *self._by_fit(real, made)
 
     def _attack(self, scores_M: Tensor) -> Attack:
         members = len(self._members)

@@ -24,7 +24,7 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.sampler import Sampler, masked_set
 from p2pgan.gan.scoring import merit
-from p2pgan.gan.scoring.alignment import ALTERATIONS, altered, centers
+from p2pgan.gan.scoring.alignment import ALTERATIONS, altered
 from p2pgan.gan.scoring.leaks import (
     AUC_WANTED,
     FALSE_ALARM,
@@ -46,7 +46,6 @@ from p2pgan.gan.scoring.scores import activations
 from p2pgan.gan.scoring.search import (
     DUPLICATE_MAX,
     Matches,
-    are_blank,
     in_parts,
 )
 from p2pgan.gan.scoring.utility import Labels
@@ -119,6 +118,7 @@ class Auditor(CopyCheck):
         )[:LOOKED_UP]
         """The held-out images that have features. It begins with `_tests`."""
         self._described_max = described
+        self._members_max = min(LOOKED_UP, len(self._described))
 
     def _drawn(self) -> tuple[ImagesU8, Labels | None]:
         """Returns the samples in random order, and their classes if all can be asked for."""
@@ -238,15 +238,6 @@ class Auditor(CopyCheck):
         images = self._telling(count)
         noisy = images + self._rng.normal(0, _PLANTED_NOISE, images.shape)
         return np.asarray(noisy.clip(0, 255).round(), np.uint8)
-
-    @cached_property
-    def _attacked(self) -> tuple[tuple[Tensor, Tensor], tuple[Tensor, Tensor]]:
-        """The training and the held-out images of the attacks, with masks of those that count."""
-        members = self._training[self._firsts[: min(LOOKED_UP, len(self._described))]]
-        tests = thumbnails(self.data.test_images[self._tests])
-        is_member, is_control = (~are_blank(centers(x).flatten(1)) for x in (members, tests))
-        is_member &= self._are_distinct[0][: len(members)]
-        return (members, is_member), (tests, is_control & self._are_distinct[1])
 
     def attacks_on_samples(self) -> Iterator[tuple[str, Attack, Attack]]:
         """Runs membership-inference attacks that use the distance to the nearest generated image.

@@ -1,9 +1,6 @@
 """`p2pgan audit`: a privacy report to read before a generator is released."""
 
 import base64
-from collections import Counter
-from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
 from pathlib import Path
@@ -15,18 +12,19 @@ import torch
 
 from p2pgan import __version__
 from p2pgan.config.training import SiteConfig
-from p2pgan.daemon.network.keys import Keyring, folder_of
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.sheets import png_sheet
-from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.errors import RecordError
 from p2pgan.files import made_whole, private, write_atomic
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, stretched
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate, FoundCopies
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.images.audit.audited_sites import Subject, audited_sites
 from p2pgan.images.audit.copying import is_doubtful
+from p2pgan.images.audit.group_record import group_record
 from p2pgan.images.audit.joint import JointAuditor, critic_features, has_restarted
+from p2pgan.images.audit.left import IN_WORDS, what_left
 from p2pgan.images.audit.measures import (
     Auditor,
     Describe,
@@ -37,21 +35,22 @@ from p2pgan.images.audit.measures import (
     missed_text,
 )
 from p2pgan.images.joint.family import has_critic
+from p2pgan.images.release import verdict_files
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
 from p2pgan.paths import data_dir
 from p2pgan.pixels import ImagesU8, to_float, to_uint8
-from p2pgan.plan.fingerprint import digest_of
+from p2pgan.plan import findings
+from p2pgan.plan.fingerprint import digest_of, fingerprint_of
 from p2pgan.plan.scoring import spread_out
-from p2pgan.record import schema
-from p2pgan.record.rundir import records_of, to_json
+from p2pgan.record.release import Verdict
+from p2pgan.record.rundir import to_json
+from p2pgan.record.schema import CheckOutcome
 from p2pgan.results.evaluation import Worth, known_classes
 from p2pgan.results.export import privacy_of
-from p2pgan.results.run_evaluation import Evaluation, split_doubt
+from p2pgan.results.run_evaluation import Evaluation, sites_in, split_doubt
 from p2pgan.results.saved import Run
-from p2pgan.results.stored_privacy import audit_of, found_leaks, guarantee_here, verdict_file
-from p2pgan.stored.results import OTHER_EXCHANGES, passed_on_parts, recorded_keys, with_sketches
+from p2pgan.results.stored_privacy import VERDICTS, guarantee_here
 from p2pgan.text.wording import count_text
-from p2pgan.types import COORDINATOR
 from p2pgan.views.report.page import filled
 
 _SAMPLES, _SAMPLES_MIN, _SAMPLES_MAX, _SHOWN = 2000, 500, 20_000, 16
@@ -60,23 +59,6 @@ and the samples in a row of a picture."""
 
 _WORTH_MAX: Final = 10
 """The most shards of one data set for which classifiers are trained."""
-
-_IN_WORDS: Final = {
-    "G": "the generator's weights",
-    "D": "the discriminator's weights",
-    "feedback": "the discriminator's verdicts on generated images",
-    "sums": "masked statistics of held-out images",
-    "images": "generated images",
-    "masked": "masked weights",
-    "relayed": "other sites' contributions, passed on",
-    "progress": "name, address, progress and votes",
-}
-
-_EXCHANGES: Final = (
-    *("mix", "adopt", "update", "move", "swap", "pair", "answer", "mass"),
-    *OTHER_EXCHANGES,
-)
-"""The kinds of message that carry networks."""
 
 _DISCRIMINATOR: Final = "the discriminator that has left the machine"
 
@@ -90,12 +72,6 @@ _RESTARTED: Final = (
     "a site has started afresh or changed its images during the training; the weights keep what "
     "they learned from any earlier images, so audit those too, with `--data`"
 )
-
-_VERDICTS: Final = {
-    "leak": "Do not release this generator: the checks have found a leak.",
-    "inconclusive": "The audit cannot tell whether this generator leaks: its checks were too weak.",
-    "no leak found": "The checks have found no leak. That is no proof that there is none.",
-}
 
 
 def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dict[str, Any]:
@@ -112,10 +88,10 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     subject = audited_sites(run, node, sampler, evaluation.data, data_dir())
     run.say("comparing samples with the real images, and training small classifiers")
     subject = replace(subject, classes=_shown_classes(subject, sampler))
-    left = _what_left(run, node, subject.names)
+    left = what_left(run, node, subject.names, run.model.kind.family)
     is_split = run.config.algorithm in ALGORITHMS and algorithm(run.config.algorithm).is_split
     sent = " ".join(row["what"] for row in left)
-    has_sent = is_split or _IN_WORDS["D"] in sent or _IN_WORDS["feedback"] in sent
+    has_sent = is_split or IN_WORDS["D"] in sent or IN_WORDS["feedback"] in sent
     (sites, pictures), of_heads = _checked(evaluation, sampler, subject), []
     if run.model.kind.is_joint:
         judge_P = run.checkpoint(node).vectors.get("D") if has_sent and not is_split else None
@@ -134,9 +110,10 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     if has_sent and not of_weights:
         of_weights.append(_of_discriminator(evaluation, node))
     outcome = min([worst, *of_weights], key=_severity)["outcome"]
+    stored = _store(run, node, subject, outcome, doubt)
     verdict = {
         "outcome": outcome,
-        "verdict": _VERDICTS[outcome],
+        "verdict": VERDICTS[outcome],
         "digest": digest_of(run.checkpoint(node).generator),
         "scope": "all sites" if subject.is_complete else "one site",
     }
@@ -163,6 +140,7 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "worth": worth,
         "worth_by_site": worth_by_site,
         "left": left,
+        "group": group_record(run, node),
         "privacy": privacy_of(run),
         "site_privacy": msgspec.to_builtins(here),
     }
@@ -176,7 +154,8 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     ):
         file.write(filled("audit.html", **document, pictures=sheets).encode())
     write_atomic(out.with_suffix(".json"), to_json(document).encode(), RecordError)
-    _store(run, node, verdict)
+    if signed := verdict_files.signed(run, node, stored):
+        write_atomic(out.with_suffix(verdict_files.SUFFIX), signed, RecordError)
     return document
 
 
@@ -188,22 +167,25 @@ def _shown_classes(subject: Subject, sampler: Sampler) -> tuple[str, ...]:
 
 
 def _severity(row: Row) -> int:
-    return [*_VERDICTS].index(row["outcome"])
+    return [*VERDICTS].index(row["outcome"])
 
 
-def _store(run: Run, node: str, verdict: Row) -> None:
-    """Stores a verdict for exports.
-
-    One about a single site replaces no leak, and replaces one about all sites only with a leak.
-    """
-    before = audit_of(run, node, verdict["digest"]) or {}
-    if verdict["scope"] == "one site" and "scope" in before:
-        is_wider = before["scope"] == "all sites" and verdict["outcome"] != "leak"
-        if is_wider or before.get("outcome") == "leak":
-            return
-    with suppress(RecordError):  # a run that cannot be written can still be audited
-        for path in {verdict_file(run, node), *found_leaks(run, node, verdict["digest"])}:
-            write_atomic(path, msgspec.json.encode(verdict), RecordError)
+def _store(run: Run, node: str, subject: Subject, outcome: CheckOutcome, doubt: str) -> Verdict:
+    """Stores the audit's verdict, which `sample`, `export` and later runs rely on."""
+    saved = run.checkpoint(node)
+    sites = sites_in(run, node, subject.data) or (node,) * (subject.is_of_node and not doubt)
+    verdict = Verdict(
+        outcome=outcome,
+        check="audit",
+        generator=fingerprint_of(saved.generator),
+        sites=sites,
+        images=findings.digests_of(subject.data),
+        text="an audit has found a leak" * (outcome == "leak"),
+        iterations=saved.iterations * bool(sites),
+        is_personal=run.kept == "personal",
+    )
+    findings.record(run.directory, verdict := findings.dated(verdict))
+    return verdict
 
 
 def _checked(
@@ -223,8 +205,8 @@ def _checked(
         of_masks = None
         if evaluation.run.config.mask_labels:
             of_masks = MaskAuditor(site.sampler, site.data, scorer, count, len(subject.sites))
-        findings = _findings(auditor, site.data, subject.classes, of_masks, as_critic)
-        rows.append({"name": site.name, **findings})
+        found = _findings(auditor, site.data, subject.classes, of_masks, as_critic)
+        rows.append({"name": site.name, **found})
         closest.append(auditor.closest(_SHOWN))
     pairs = closest[rows.index(min(rows, key=_severity))]
     shown = mixed[np.linspace(0, len(mixed) - 1, 2 * _SHOWN, dtype=int)]
@@ -298,12 +280,12 @@ def _findings(
     }
 
 
-def _with_statistics(findings: Row, auditor: JointAuditor) -> Row:
+def _with_statistics(found: Row, auditor: JointAuditor) -> Row:
     """Adds the checks of a `joint-` generator's site table and weights to a site's findings."""
     statistics, attacks = auditor.statistics(), [_row(*one) for one in auditor.attacks()]
-    findings = findings | {"statistics": statistics, "attacks": [*findings["attacks"], *attacks]}
+    found = found | {"statistics": statistics, "attacks": [*found["attacks"], *attacks]}
     if any(attack["outcome"] == "leak" for attack in attacks):
-        findings |= {"outcome": "leak", "reason": None}
+        found |= {"outcome": "leak", "reason": None}
     fewest = min((count for count in statistics.values() if count is not None), default=None)
     if fewest is not None and fewest < (usual := SiteConfig().min_patients):
         outcome = "leak" if fewest < _RECOGNIZED else "inconclusive"
@@ -311,8 +293,8 @@ def _with_statistics(findings: Row, auditor: JointAuditor) -> Row:
             f"the generator has statistics of only {count_text(fewest, 'patient')}, and with "
             f"fewer than {usual} (`site.min_patients`) its samples can single them out"
         )
-        findings = min(findings | {"outcome": outcome, "reason": reason}, findings, key=_severity)
-    return findings
+        found = min(found | {"outcome": outcome, "reason": reason}, found, key=_severity)
+    return found
 
 
 def _copies_row(auditor: Auditor, space: str, found: FoundCopies) -> Row:
@@ -371,94 +353,6 @@ def _of_discriminator(evaluation: Evaluation, node: str) -> dict[str, Any]:
             "outcome": "inconclusive",
         }
     return _row(name, *attack_on_discriminator(plan, node, vector_P))
-
-
-def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, Any]]:
-    """Returns what a node has sent to others, according to its log.
-
-    Each row has the receiver, its public key, the kind of content and the number of bytes.
-    `names` has the name of each node's site.
-    """
-    sent, nets = Counter[tuple[str, str]](), {net for group in _groups(run) for net in group}
-    logged, counted = Counter[str](), Counter[str]()
-    # The coordinator has no images, so its audit covers what the workers sent.
-    senders = {*run.overlay.nodes} - {node} if node == COORDINATOR else {node}
-    relays = passed_on_parts(run.directory.path, run.model.kind.family)
-    for record in records_of(run.directory):
-        body = record.body
-        if record.node in senders and isinstance(body, schema.VectorSent):
-            kinds: list[str] = [*body.nets] or [body.purpose or ""]
-            if relays and body.origin not in (None, record.node):
-                kinds = ["relayed"]
-            sent[body.peer, " and ".join(_IN_WORDS.get(kind, f"`{kind}`") for kind in kinds)] += (
-                body.bytes
-            )
-            logged[body.purpose or "mix"] += body.bytes
-        elif record.node in senders and isinstance(body, schema.Traffic):
-            counted.update(
-                {kind: tally.payload_bytes or tally.bytes or 0 for kind, tally in body.sent.items()}
-            )
-    for kind, size in (counted - logged).items():  # traffic without `VectorSent` records
-        kind, _, peer = kind.partition(" to ")
-        what = _IN_WORDS.get(kind, f"messages of the kind `{kind}`")
-        if kind in _EXCHANGES:
-            what = " and ".join([*(_IN_WORDS[net] for net in sorted(nets)), "progress"])
-        sent[peer, what] += size
-    keys = _keys(run, node, {peer for peer, _ in sent})
-    family = run.model.kind.family
-    sent = Counter({(peer, _in_full(what, family)): size for (peer, what), size in sent.items()})
-    return [
-        {
-            "to": names.get(peer, peer) or "neighbors",
-            "key": keys.get(peer),
-            "what": what,
-            "bytes": size,
-        }
-        for (peer, what), size in sorted(sent.items())
-    ]
-
-
-def _with_site_table(what: str) -> str:
-    """Adds what a `joint-` model's generator or feedback carries to a description of a message."""
-    if _IN_WORDS["feedback"] in what:
-        return (
-            f"{what}, with descriptions drawn from a noisy model of each class, and the "
-            "rounded number of images in each class"
-        )
-    if _IN_WORDS["G"] not in what:
-        return what
-    return (
-        f"{what}, with a noisy model of each class's images at each site, their rounded number, "
-        "and the site's iterations"
-    )
-
-
-def _in_full(what: str, family: str) -> str:
-    """Adds what the networks of a `family` of models carry to a description of a message."""
-    if family == "joint":
-        return _with_site_table(what)
-    return with_sketches(
-        what, family, has_generator=_IN_WORDS["G"] in what, has_discriminator=_IN_WORDS["D"] in what
-    )
-
-
-def _groups(run: Run) -> tuple[tuple[str, ...], ...]:
-    return (
-        algorithm(run.config.algorithm).groups
-        if run.config.algorithm in ALGORITHMS
-        else (("G", "D"),)
-    )
-
-
-def _keys(run: Run, node: str, peers: set[str]) -> dict[str, str]:
-    """Returns the peers' public CURVE keys in hexadecimal, for those known on this machine."""
-    if keys := recorded_keys(run.directory.path):
-        return keys
-    with suppress(P2PGanError, OSError):
-        if folder := folder_of(run.config.keys, run.directory.path):
-            ring = Keyring(folder, node)
-            return {peer: key.hex() for peer in peers if (key := ring.bytes_of(peer))}
-    return {}
 
 
 def _sheet(images: ImagesU8, aspect: str | None) -> str:

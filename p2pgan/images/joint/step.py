@@ -310,8 +310,7 @@ class JointTask:
             if not self._played(learner):
                 self._outer_step(learner, tensors, table)
             learner.replays = self._replays(learner, tensors, table, rngs[0])
-            learner.taught = None
-        if learner.taught is None:
+        if learner.taught is None or self._played(learner) % replay.PLANNED == 0:
             learner.taught = self._shared_clusters(learner, judge.module.get_buffer("profile"))
         is_ripe = not is_warming_up and critic.is_ripe(table.iterations(), self.batch)
         # A mean with a younger generator lowers the iterations again.

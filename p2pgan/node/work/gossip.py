@@ -48,7 +48,7 @@ from p2pgan.plan.plan import Plan
 from p2pgan.plan.promise import shared_sums
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.record.schema import Recognition
+from p2pgan.record.schema import Recognition, SiteChecked
 from p2pgan.text.notes import note
 from p2pgan.types import NETS, Net
 
@@ -462,6 +462,9 @@ class CohortWork(ScoredWork):
         if self._ledger is not None:
             self._ledger.settle()
         return path
+
+    def verdicts(self) -> tuple[SiteChecked, ...]:
+        return self._place.check()
 
     def fingerprint(self) -> str:
         return fingerprint_of(self._scored.detach()) if self._is_published else ""

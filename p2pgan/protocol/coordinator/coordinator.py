@@ -31,7 +31,7 @@ from p2pgan.protocol.coordinator.settings import CoordinatorSettings
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
-from p2pgan.protocol.messages import Chunk, Done, Elapsed, Member
+from p2pgan.protocol.messages import Chunk, Done, Elapsed, Leave, LeaveAck, Member
 from p2pgan.protocol.phases import Cause, Phase
 from p2pgan.protocol.statistics import ScoreStatistics
 from p2pgan.protocol.stopping import Patience, TimeLimit
@@ -603,6 +603,15 @@ class CoordinatorMachine(Machine):
         if self._reason == "finished":
             for worker in self._neighborhood.ready():
                 self._say_done(worker)
+
+    def _drain_s(self) -> float:
+        return super()._drain_s() + self._settings.check_s * (self._reason == "finished")
+
+    def _farewell(self, link: Link, message: Leave | LeaveAck) -> None:
+        is_awaited = link.peer in self._awaiting and self._settings.check_s
+        if is_awaited and isinstance(message, LeaveAck) and message.verdict:
+            self._core.log(schema.SiteChecked(site=link.peer, outcome=message.verdict))
+        super()._farewell(link, message)
 
     def _say_done(self, worker: str) -> None:
         self._core.emit(do.Send(peer=worker, message=Done(clock=self._core.tick())))

@@ -148,6 +148,23 @@ class WorkerMachine(Machine):
             self._void()
             self._stop("finished")
 
+    def _has_last_generator(self) -> bool:
+        return self._reason == "finished"
+
+    def _answer_leave(self, link: Link) -> None:
+        """The answer to the coordinator has the worker's verdict, and so waits for its check."""
+        is_checking = self._settings.check_s and self._has_last_generator()
+        if not (is_checking and self._is_coordinator(link)):
+            super()._answer_leave(link)
+
+    def _leave(self, cause: Cause) -> None:
+        for verdict in self._saves.verdicts:
+            self._core.log(verdict)
+        if self._settings.check_s and self._has_last_generator():
+            outcome = next((one.outcome for one in self._saves.verdicts), None)
+            self._neighborhood.say_leave_ack(self._coordinator, outcome)
+        super()._leave(cause)
+
     def used_s(self, now: float) -> float:
         return self._limit.used_s(now)
 

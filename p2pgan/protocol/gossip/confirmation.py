@@ -18,7 +18,8 @@ stays while further votes keep arriving, so that it can tell how many nodes hold
 
 The votes also tell which nodes are missing from the result. Only its neighbors see that a node
 never came, has left, or is out of line. They say so when their training ends, and the others pass
-it on. No report counts against a node that has a share in the last mean.
+it on. No report counts against a node that has a share in the last mean. So do the sites'
+verdicts on the generator (`SiteVerdicts`).
 """
 
 import math
@@ -34,6 +35,7 @@ from p2pgan.protocol.checkpoints import Vote
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.contacts import Contacts
+from p2pgan.protocol.gossip.verdicts import SiteVerdicts
 from p2pgan.protocol.instructions import Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_MISSING, MAX_SECONDS, Confirm, Member, Missing
@@ -123,6 +125,7 @@ class Confirmation:
         self._contacts = Contacts(core, neighborhood)
         self.rows: Callable[[], Sequence[Member]] = tuple
         """Returns the table of members, in which nodes that join the run appear."""
+        self.verdicts = SiteVerdicts(core)
         self.iterations = 0
         """The iterations behind the node's generator."""
         self.has_vote = self.is_fetched = self._is_ready = False
@@ -342,12 +345,16 @@ class Confirmation:
             return "save"
         holders = self._holders.to_bytes(-(-len(self._members) // 8), "little")
         self._own = replace(self._own, state=self._state(source), source=source, holders=holders)
+        self._own = self.verdicts.told(self._own, self._members)
         served = [peer for peer in present if self._serves(peer, round)]
         if source or served:
             self._busy_s = now
         self._keep_in_touch()
         if self.is_sure:
-            is_counting = present and not self._are_all and now < self._counted_s + _LINGER_S
+            # A far site may still be checking the generator, and its verdict must reach all.
+            checked_s = self._busy_s + settings.silence_s if self.verdicts else -math.inf
+            until_s = max(self._counted_s + _LINGER_S, checked_s)
+            is_counting = present and not self._are_all and now < until_s
             is_over = not (served or is_counting or any(map(self._needs_us, present)))
         else:
             is_unaided = not (present or self.has_vote or self._is_ready)
@@ -375,7 +382,9 @@ class Confirmation:
             is_alike = message.state in _VOTED and message.fingerprint == self._own.fingerprint
         else:
             is_alike = self._is_ready and message.state == "ready"
-        if is_alike and message.roster == self._own.roster:
+        is_counted = is_alike and message.roster == self._own.roster
+        self.verdicts.hear(message, self._members if is_counted else ())
+        if is_counted:
             everybody = (1 << len(self._members)) - 1
             self._holders |= int.from_bytes(message.holders, "little") & everybody
         elif is_alike and peer in self._members:
@@ -442,7 +451,7 @@ class Confirmation:
         """Tells the neighbors at once of a new state or a full count, and else once in a round."""
         now, own, told = self._core.now, self._own, self._told
         is_due = now >= self._asked_s + _ASK_S
-        is_urgent = (own.state, own.source) != (told.state, told.source)
+        is_urgent = (own.state, own.source, own.leaks) != (told.state, told.source, told.leaks)
         is_urgent |= self._are_all and own.holders != told.holders
         if is_due or is_urgent or (own != told and now >= self._told_s + self._settings.round_s):
             self._tell_all(asks=is_due)

@@ -28,7 +28,7 @@ from p2pgan.protocol.messages import Branch, Confirm, Member, Message, News, Sta
 from p2pgan.protocol.phases import Cause, Phase
 from p2pgan.protocol.suspicions import PushWatch
 from p2pgan.protocol.vectors.exchanges import Outgoing
-from p2pgan.record.schema import Problem
+from p2pgan.record.schema import Problem, SiteChecked
 
 ROUND_TIMER: Final = "round"
 
@@ -199,10 +199,12 @@ class Ending:
             self._record_step(stand)
         return Cause.HALTED if stand.is_stopping else Cause.SCORE_DUE
 
-    def begin_vote(self, fingerprint: str | None) -> bool:
+    def begin_vote(self, fingerprint: str | None, verdicts: Sequence[SiteChecked]) -> bool:
         """Votes with the generator just saved, if that is due. Returns whether it was."""
         if not (self._vote and self.step_taken):
             return False
+        if fingerprint:
+            self._vote.verdicts.begin(fingerprint, verdicts)
         self._vote.begin(fingerprint)
         self._set_round_timer()
         return True

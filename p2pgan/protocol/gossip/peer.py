@@ -487,8 +487,12 @@ class PeerMachine(Machine):
         else:
             self._train(cause)
 
+    def _has_last_generator(self) -> bool:
+        return self.phase is Phase.KEEPING and self._ending.step_taken is not None
+
     def _kept(self) -> None:
-        if self._ending.begin_vote(None if self._saves.problem else self._saves.fingerprint):
+        fingerprint = None if self._saves.problem else self._saves.fingerprint
+        if self._ending.begin_vote(fingerprint, self._saves.verdicts):
             self._enter(Cause.LAST_STEP)
             self._conclude()
         elif self._ending.SAVES_FIRST and self._is_finished():

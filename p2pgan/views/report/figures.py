@@ -19,6 +19,7 @@ from p2pgan.overlay.analysis import overlay_gap
 from p2pgan.overlay.layout import star_around
 from p2pgan.paper import rendered
 from p2pgan.record import schema
+from p2pgan.record.release import shown_until
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import spread
 from p2pgan.record.traffic import MeasuredTraffic
@@ -95,6 +96,8 @@ class ReportData:
 
 def last_pictures(folder: Path) -> list[str]:
     """Returns the pictures of samples that were drawn at the end of the run, as data URIs."""
+    if shown_until(RunDirectory(folder)) < 0:
+        return []
     paths = sorted(folder.glob("pictures/samples*.png"))[:NODES_MAX]
     files = (png_inside(folder, path, BYTES_MAX // NODES_MAX) for path in paths)
     return [data_uri(file) for file in files if file]

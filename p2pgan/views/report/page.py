@@ -23,7 +23,7 @@ from p2pgan.config.scorers import Metric, networks_of, shown_metrics, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.record.history import figure_in
 from p2pgan.record.parts import is_there
-from p2pgan.record.problems import nears_images, outcome_lines
+from p2pgan.record.problems import outcome_lines
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.record.scores import FORGOTTEN, plus_minus
 from p2pgan.record.traffic import kinds_table
@@ -182,8 +182,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     outcome = state.outcome()
     summary = state.summary(outcome and sharing.fields(outcome))
     tables, figures = stored_tables(log) or state.history.settings, Figures(state, summary, data)
-    # A report is passed on, so it shows no samples that may be near copies of real images.
-    folder = log.path if isinstance(log, RunDirectory) and not nears_images(outcome) else None
+    folder = log.path if isinstance(log, RunDirectory) else None
     samples = data.samples(folder) if folder else {}
     main = shown_metrics(summary.scorer, summary.metrics)["fid"]
     return filled(

@@ -10,11 +10,11 @@ import torch
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.training import SiteConfig
 from p2pgan.gan.scoring.leaks import Attack, CopyPower, Estimate, FoundCopies, MembershipPower
+from p2pgan.images.audit import left
 from p2pgan.images.audit import measures as audit_answers
 from p2pgan.images.audit import report as audit
 from p2pgan.images.audit.audited_sites import Site, Subject
 from p2pgan.record import schema
-from p2pgan.results import stored_privacy
 from p2pgan.types import COORDINATOR
 
 IMAGES = np.zeros((32, 1, 4, 4), np.uint8)
@@ -159,8 +159,8 @@ def test_the_answer_on_quality_averages_the_classes_that_could_be_compared():
 
 @pytest.mark.parametrize(("privacy", "word"), [(None, "without"), ({"epsilon": 1}, "with")])
 def test_the_answer_claims_differential_privacy_only_if_this_site_has_it(privacy, word):
-    left = [{"to": "b"}, {"to": "c"}, {"to": "b"}]
-    said = answers({}, left=left, site_privacy=privacy)["left"]
+    rows = [{"to": "b"}, {"to": "c"}, {"to": "b"}]
+    said = answers({}, left=rows, site_privacy=privacy)["left"]
     assert said.endswith(f" {word} differential privacy went to `b` and `c`.")
 
 
@@ -196,7 +196,8 @@ def audited(run, monkeypatch, tmp_path):
             "audited_sites": Subject(data=DATA, sites=[], classes=(), is_complete=is_complete),
             "_checked": (rows, pictures),
             "split_doubt": "changed" * have_changed,
-            "_what_left": [{"to": "1", "what": audit._IN_WORDS[sent]}],
+            "what_left": [{"to": "1", "what": audit.IN_WORDS[sent]}],
+            "group_record": {},
             "_of_discriminator": {"outcome": weights},
             "_worth": (None, []),
             "guarantee_here": None,
@@ -204,6 +205,8 @@ def audited(run, monkeypatch, tmp_path):
         }
         for name, value in given.items():
             monkeypatch.setattr(audit, name, lambda *_, value=value, **__: value)
+        monkeypatch.setattr(audit, "_store", lambda *given: setattr(run, "stored", given[3]))
+        monkeypatch.setattr(audit.verdict_files, "signed", lambda *_: b"")
         monkeypatch.setattr(audit, "filled", lambda _, **page: json.dumps([*page["pictures"]]))
         evaluation = SimpleNamespace(run=run, choice=SimpleNamespace(nodes=["0"]), data=None)
         return audit.audit(evaluation, tmp_path / "page.html")
@@ -232,7 +235,7 @@ def test_the_worst_site_or_sent_discriminator_decides_the_verdict_and_the_pictur
     found = audited(sites, **more)
     assert (found["outcome"], "Do not release" in found["verdict"]) == (outcome, outcome == LEAK)
     assert found["copies"]["pixels"]["exact"] == ({"exact": 1} in sites)
-    assert stored_privacy.audit_of(run, "0", found["digest"])["outcome"] == outcome
+    assert run.stored == outcome
     shown = json.loads((tmp_path / "page.html").read_text())
     assert shown == ([] if outcome == LEAK else [audit._GENERATED])
 
@@ -245,45 +248,6 @@ def test_split_training_is_not_cleared_by_a_log_without_its_feedback(audited, ru
 def test_a_verdict_says_whether_it_covers_all_sites(audited):
     scopes = [audited([{}], is_complete=one)["scope"] for one in (True, False)]
     assert scopes == ["all sites", "one site"]
-
-
-def test_a_stored_verdict_counts_only_for_its_generator_and_yields_to_a_full_audit(run):
-    def stored(digest, scope, outcome):
-        audit._store(run, "0", {"digest": digest, "outcome": outcome} | scope)
-        return stored_privacy.audit_of(run, "0", digest)["outcome"]
-
-    one, every = {"scope": "one site"}, {"scope": "all sites"}
-    assert [stored("old", every, LEAK), stored("new", one, CLEAR)] == [LEAK, CLEAR]
-    assert stored_privacy.audit_of(run, "0", "old") is None
-    assert [stored("new", one, LEAK), stored("new", every, CLEAR)] == [LEAK, CLEAR]
-
-
-def test_a_leak_holds_for_the_same_weights_at_any_node_until_a_full_audit_clears_them(
-    run, tmp_path
-):
-    def store(node, checkpoint, digest, scope, outcome):
-        (tmp_path / "nodes" / node).mkdir(parents=True, exist_ok=True)
-        run.file = lambda one: tmp_path / "nodes" / one / f"{checkpoint}.safetensors"
-        audit._store(run, node, {"digest": digest, "outcome": outcome, "scope": scope})
-
-    def outcomes():
-        run.file = lambda one: tmp_path / "nodes" / one / "checkpoint.safetensors"
-        return {stored_privacy.audit_of(run, node, "last")["outcome"] for node in "01"}
-
-    store("0", "checkpoint", "last", "one site", LEAK)
-    store("0", "best", "earlier", "all sites", CLEAR)
-    store("1", "checkpoint", "last", "one site", CLEAR)
-    assert outcomes() == {LEAK}
-    store("1", "checkpoint", "last", "all sites", CLEAR)
-    assert outcomes() == {CLEAR}
-
-
-@pytest.mark.parametrize(("outcome", "counts"), [(LEAK, True), (CLEAR, False)])
-def test_a_verdict_of_the_earlier_checks_counts_only_if_it_is_a_leak(
-    run, tmp_path, outcome, counts
-):
-    (tmp_path / "audit.json").write_text(json.dumps({"digest": "d", "outcome": outcome}))
-    assert bool(stored_privacy.audit_of(run, "0", "d")) == counts
 
 
 @pytest.mark.parametrize("obstacle", ["", "no weights", "no images", "site model", "split"])
@@ -348,25 +312,23 @@ def test_the_list_of_what_has_left_counts_each_byte_of_this_site_once(run, monke
     log = [
         ("0", sent("1", ["G"], 100)),
         ("0", sent("1", ["G"], 20)),
-        ("0", traffic({"mix": 150, "progress to 1": 0})),
+        ("0", traffic({"mix": 150, "adopt": 120, "confirm": 0})),
         ("1", sent("0", ["D"], 1000)),
-        ("1", traffic({"mix": 1000, "feedback": 500})),
+        ("1", traffic({"mix": 1000, "sums": 500})),
     ]
     records = [SimpleNamespace(node=node, body=body) for node, body in log]
-    monkeypatch.setattr(audit, "records_of", lambda _: records)
-    monkeypatch.setattr(audit, "_keys", lambda *_: {"1": "key"})
+    monkeypatch.setattr(left, "records_of", lambda _: records)
+    monkeypatch.setattr(left, "public_keys", lambda *_: {"1": "key"})
 
-    def left(node):
-        return [tuple(row.values()) for row in audit._what_left(run, node, {"1": "south"})]
+    def rows(node):
+        return [
+            tuple(row.values())
+            for row in left.what_left(run, node, {"1": "south"}, run.model.kind.family)
+        ]
 
-    words = audit._IN_WORDS
-    assert left("0") == [
-        ("neighbors", None, f"{words['D']} and {words['G']} and progress", 30),
-        ("south", "key", words["progress"], 7),
-        ("south", "key", words["G"], 120),
-    ]
-    assert sum(row[-1] for row in left(COORDINATOR)) == 157 + 1500
+    words = left.IN_WORDS
+    assert rows("0") == [("south", "key", words["progress"], 7), ("south", "key", words["G"], 120)]
+    assert sum(row[-1] for row in rows(COORDINATOR)) == 127 + 1500
     run.model.kind = model_kind("parts-8-gray-x3")
-    assert ["sketches" in row[2] for row in left("0")] == [True, False, True]
-    assert all(("backgrounds" in row[2]) == ("generator" in row[2]) for row in left("0"))
-    assert ["part in training" in row[2] for row in left("0")] == [True, False, False]
+    assert ["sketches" in row[2] and "backgrounds" in row[2] for row in rows("0")] == [False, True]
+    assert any("part in training" in row[2] for row in rows("1"))

@@ -19,8 +19,9 @@ from p2pgan.images.audit.copying import CopyCheck
 from p2pgan.images.joint.family import JointFamily
 from p2pgan.images.release.withdrawing import Erasure
 from p2pgan.pixels import to_float
+from p2pgan.plan import findings
 from p2pgan.plan.fingerprint import digest_of
-from p2pgan.record.schema import Problem
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.saved import Run
 from tests.docs import terminal
 from tests.docs.terminal import done
@@ -105,7 +106,7 @@ def test_a_generator_that_copies_is_refused_and_its_accepted_samples_hold_no_cop
 def test_an_open_run_compares_each_generator_once_and_still_leaves_out_copies(copying, monkeypatch):
     copying(0.5)
     monkeypatch.setattr(
-        "p2pgan.images.release.releasing.CopyCheck", compare := Mock(wraps=CopyCheck)
+        "p2pgan.images.release.checking.CopyCheck", compare := Mock(wraps=CopyCheck)
     )
     run = p2pgan.open("run")
     for seed in range(3):
@@ -115,7 +116,7 @@ def test_an_open_run_compares_each_generator_once_and_still_leaves_out_copies(co
         run.sample()
     assert compare.call_count == 1
     assert made.equal(p2pgan.open("run").sample(20, seed=2, accept_leak=True))
-    monkeypatch.setattr("p2pgan.images.release.releasing.digest_of", lambda _: "trained further")
+    monkeypatch.setattr("p2pgan.images.release.gate._generator", lambda *_: "trained further")
     run.sample(accept_leak=True)
     assert compare.call_count == 3
 
@@ -144,11 +145,9 @@ def test_an_open_run_compares_again_if_its_images_change(stored, copying, seed, 
 
 
 @pytest.fixture
-def _suspected(monkeypatch):
-    problem = Problem(code="nears_images", nodes=["0"], text="its samples near them")
-    monkeypatch.setattr(
-        "p2pgan.images.release.releasing.stored_outcome", lambda *_: Mock(problems=[problem])
-    )
+def _suspected(_run):
+    directory = RunDirectory(Path("run"))
+    findings.record(directory, findings.of_own_images(directory))
 
 
 @pytest.mark.usefixtures("_suspected")
@@ -162,12 +161,13 @@ def test_only_the_unchanged_images_clear_a_run_that_has_found_copying(stored, co
         done(command)
 
 
-@pytest.mark.usefixtures("_suspected")
 def test_one_site_does_not_clear_another(copying):
     copying(0)
     record = json.loads(Path("run/split.json").read_text())
     record["sites"].append({"node": "1", "tests": ["0" * 16], "training": "1" * 16})
     Path("run/split.json").write_text(json.dumps(record))
+    directory = RunDirectory(Path("run"))
+    findings.record(directory, findings.of_own_images(directory))
     assert "may copy training images" in refusal("sample run --out made")
 
 
@@ -215,14 +215,28 @@ def test_a_withdrawal_finds_every_kind_of_sample_and_no_other_file():
             image.load()
 
 
-def test_the_leak_of_an_audit_counts_for_the_audited_generator_only():
+@pytest.mark.parametrize("scope", [{}, {"scope": "one site"}])
+def test_the_leak_of_a_stored_audit_outlasts_further_training(scope):
     digest = digest_of(Run.open(Path("run")).checkpoint("0").generator)
-    verdict = {"outcome": "leak", "scope": "all sites"}
-    Path("run/nodes/0/audit.json").write_text(json.dumps(verdict | {"digest": digest}))
+    verdict = {"outcome": "leak", "digest": digest} | scope
+    Path("run/nodes/0/audit.json").write_text(json.dumps(verdict))
     for command in ("sample run --out made", "export run --out made.safetensors"):
         assert "an audit has found a leak" in refusal(command)
-    Path("run/nodes/0/audit.json").write_text(json.dumps(verdict | {"digest": "another"}))
-    done("sample run --out made")
+    done("simulate --resume run -i 3")
+    assert "p2pgan audit" in refusal("sample run --out made")
+    with pytest.raises(ConfigError, match="an audit has found a leak"):
+        p2pgan.open("run").generator()
+
+
+def test_an_export_attacks_the_generator_unasked(monkeypatch):
+    done("export run --out first.safetensors")
+    about = json.loads(Path("first.json").read_text())
+    assert (about["checks"]["passed"], about["checks"]["sites"]) == (1, 1)
+    assert about["preparation"].items() >= {"size": 8, "site.color": "gray"}.items()
+    done("simulate --resume run -i 3")
+    monkeypatch.setattr("p2pgan.gan.scoring.leaks.Attack.succeeds", True)
+    assert "an attack recognizes" in refusal("export run --out made.safetensors")
+    assert "an attack recognizes" in refusal("sample run --out made")
 
 
 @pytest.mark.parametrize("ending", [".safetensors", ".pt2"])

@@ -4,11 +4,11 @@ import zlib
 
 import pytest
 
-from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import Vote
 from p2pgan.protocol.gossip.confirmation import Confirmation
 from p2pgan.protocol.messages import Confirm, Member
 from p2pgan.protocol.settings import LastStepSettings
+from p2pgan.record.schema import SiteChecked
 from tests.protocol.cores import Node, arrival_from
 
 OURS, THEIRS = "aa", "bb"
@@ -336,3 +336,37 @@ def test_a_node_saves_before_it_says_that_it_is_sure_and_ends_once_it_knows_of_a
     for peer in "BC":
         node.hear(peer, "sure", "ABCD")
     assert (node.advance(), node.said("B")[-1].holders) == ("end", b"\x0f")
+
+
+def checking():
+    node = Voting()
+    node.votes.verdicts.begin(OURS, [SiteChecked(site="A", outcome="no leak found")])
+    return node
+
+
+def test_a_pass_counts_only_for_the_same_generator_and_a_leak_for_any():
+    node = checking()
+    node.hear("B", passes=bytes([0, 1, 0, 99]))
+    node.hear("C", fingerprint=THEIRS, passes=bytes([0, 0, 2, 2]), leaks=("D",))
+    assert (node.word().passes, node.word().leaks) == (bytes([2, 1, 0, 0]), ("D",))
+    assert [one["site"] for one in node.logged("site_checked")] == [*"ABD"]
+
+
+def test_a_neighbor_cannot_fill_a_node_with_names():
+    node = checking()
+    for number in range(20):
+        node.hear("B", leaks=(f"site {number}",))
+        node.advance()
+    assert len(node.logged("site_checked")) == 1 + 3
+
+
+def test_a_sure_node_waits_for_the_verdict_of_a_far_site_that_is_still_busy():
+    def action(node, idle_s):
+        for after_s in (0, 2 * LINGER_S):
+            node.core.now = BEGAN_S + after_s
+            for peer in "BC":
+                node.hear(peer, "sure", "ABC", idle_s=idle_s)
+            found = node.advance(after_s)
+        return found
+
+    assert (action(checking(), 1.0), action(Voting(), 1.0)) == ("wait", "end")

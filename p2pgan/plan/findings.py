@@ -1,0 +1,191 @@
+"""Lets findings follow the weights: into checkpoints, later editions, and runs that start there.
+
+`record/release.py` has the verdicts themselves, and the rule that clears a finding.
+"""
+
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import OF_SINGLE
+from p2pgan.data.datasets import OWN, Dataset, is_public
+from p2pgan.errors import CheckpointError, RecordError
+from p2pgan.gan.checkpoint import CheckpointHeader, about_of, load, mark
+from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.overlay import files
+from p2pgan.plan.fingerprint import fingerprint_of
+from p2pgan.plan.inheritance import StartFile
+from p2pgan.plan.splits import stored_splits
+from p2pgan.record import release
+from p2pgan.record.release import Verdict
+from p2pgan.record.rundir import RunDirectory, earlier_runs
+from p2pgan.record.schema import SiteChecked
+from p2pgan.stored import verdicts as earlier
+from p2pgan.system.locks import is_in_use
+from p2pgan.types import COORDINATOR
+
+ITERATIONS_MIN: Final = 200
+"""A shorter run cannot have learned images by heart, unless it has started from another."""
+
+
+CHECK_S: Final = 300.0
+"""For how long a coordinator waits for its workers' checks."""
+
+
+def checks_at_the_end(config: RunConfig) -> bool:
+    """Returns whether each daemon checks a common last generator, and tells the others its verdict.
+
+    A verdict depends on the images, so it would be outside a private run's guarantee. A worker of
+    MD-GAN has no generator to check.
+    """
+    chosen = ALGORITHMS.get(config.algorithm)
+    return not (chosen and chosen.is_split) and config.dataset == OWN and has_verdicts(config)
+
+
+def has_verdicts(config: RunConfig) -> bool:
+    """Returns whether a run's generators are checked against its images."""
+    return not (is_public(config) or config.privacy.is_on or config.scorer in OF_SINGLE)
+
+
+def digests_of(data: Dataset) -> tuple[str, ...]:
+    """Returns what `Verdict.images` has for a check against these images."""
+    return tuple(sorted({split.training for split in data.splits}))
+
+
+def verdicts_on(checkpoint: Path) -> list[Verdict]:
+    """Returns all verdicts that bear on a checkpoint: its run's, and those in the file itself.
+
+    Raises:
+        RecordError: if one cannot be read.
+    """
+    header, directory = about_of(checkpoint), _home_of(checkpoint)
+    verdicts, is_run = _in_header(header, checkpoint), directory.run_toml.is_file()
+    checked = of_own_images(directory)
+    if is_run:
+        verdicts += [*release.stored(directory), *earlier.audits(directory, checked)]
+        verdicts += [*_of_last_edition(directory), *earlier.exact_priors(directory)]
+    if not is_run or release.is_private(directory):
+        verdicts += earlier.searches(checkpoint, directory, checked)
+    if header and _is_unsearched(directory, header, verdicts) and checked.images:
+        text = "its run was cut off, or still runs, and so has not searched it for copies"
+        verdicts.append(msgspec.structs.replace(checked, text=text))
+    is_personal = checkpoint.stem == "personal" or not is_run
+    return [one for one in dict.fromkeys(verdicts) if is_personal or not one.is_personal]
+
+
+def findings_in(checkpoint: Path) -> list[Verdict]:
+    """Returns the findings that stop a checkpoint's generator from leaving."""
+    verdicts = verdicts_on(checkpoint)
+    if not any(one.outcome == "leak" for one in verdicts):
+        return []
+    return release.open_findings(verdicts, fingerprint_of(load(checkpoint, None).generator))
+
+
+def _home_of(checkpoint: Path) -> RunDirectory:
+    """Returns the run in which a checkpoint lies. A copy elsewhere gets a folder without a run."""
+    folder = checkpoint.resolve().parent
+    return RunDirectory(folder.parent.parent if folder.parent.name == "nodes" else checkpoint)
+
+
+def of_own_images(directory: RunDirectory) -> Verdict:
+    """Returns a finding of the search without a text, in the images that have trained here."""
+    if not directory.run_toml.is_file():
+        return Verdict(outcome="leak", check="search")
+    sites = tuple(sorted(path.parent.name for path in directory.path.glob("nodes/*/split.json")))
+    if directory.read_run_toml().get("dataset") != OWN and directory.overlay_json.is_file():
+        sites = tuple(
+            node for node in files.read(directory.overlay_json).nodes if node != COORDINATOR
+        )
+    images = tuple(sorted({split.training for split in stored_splits(directory)} - {""}))
+    return Verdict(outcome="leak", check="search", sites=sites, images=images)
+
+
+def _in_header(header: CheckpointHeader | None, at: Path) -> list[Verdict]:
+    try:
+        return msgspec.convert((header and header.findings) or [], list[Verdict])
+    except msgspec.ValidationError as error:
+        raise RecordError(message=f"cannot read its findings: {error}", at=str(at)) from None
+
+
+def _of_last_edition(directory: RunDirectory) -> list[Verdict]:
+    """Returns what has been found in the last edition's result, also after this one has begun."""
+    start = directory.read_run_toml().get("start_fingerprint", "")
+    for verdicts in map(release.stored, earlier_runs(directory) if start else ()):
+        if any(one.generator == start for one in verdicts):
+            return _inherited(release.open_findings(verdicts, start))
+    return []
+
+
+def _is_unsearched(
+    directory: RunDirectory, header: CheckpointHeader, verdicts: list[Verdict]
+) -> bool:
+    searched = max(release.searched_until(verdicts), ITERATIONS_MIN - 1)
+    return header.iterations > searched and earlier.has_verdicts(directory)
+
+
+def _inherited(findings: Iterable[Verdict]) -> list[Verdict]:
+    fields: dict[str, Any] = {"generator": "", "iterations": 0, "is_personal": False}
+    return [msgspec.structs.replace(one, **fields) for one in findings]
+
+
+def inherit(config: RunConfig, directory: RunDirectory) -> None:
+    """Gives a new run the findings in the checkpoint that it starts from.
+
+    Raises:
+        RecordError: if they cannot be read or stored.
+    """
+    start = Path(config.start_from or "").expanduser()
+    for finding in _inherited(findings_in(start)) if config.start_from else ():
+        release.store(directory, dated(finding))
+
+
+def start_file(checkpoint: Path) -> StartFile:
+    """Reads a checkpoint that a daemon starts from, with all findings in it."""
+    file, found = StartFile.read(checkpoint), _as_fields(findings_in(checkpoint))
+    return replace(file, networks=replace(file.networks, findings=found))
+
+
+def dated(verdict: Verdict) -> Verdict:
+    return msgspec.structs.replace(verdict, time_s=verdict.time_s or time.time())
+
+
+def record(directory: RunDirectory, verdict: Verdict) -> None:
+    """Stores a verdict, and brings the checkpoints of the nodes that do not run up to date.
+
+    Raises:
+        RecordError: if the verdict cannot be stored.
+    """
+    release.store(directory, dated(verdict))
+    if not is_in_use(directory.path):
+        idle = (folder for folder in directory.path.glob("nodes/*/") if not is_in_use(folder))
+        mark_checkpoints(idle)
+
+
+def record_told(directory: RunDirectory, node: str, told: SiteChecked) -> None:
+    """Stores another site's verdict on the generator that `node` has saved."""
+    generator = fingerprint_of(load(directory.checkpoint(node), None).generator)
+    text = "has found that it leaks" * (told.outcome == "leak")
+    verdict = Verdict(
+        outcome=told.outcome, check="attacks", generator=generator, sites=(told.site,), text=text
+    )
+    release.store(directory, dated(verdict))
+
+
+def mark_checkpoints(folders: Iterable[Path]) -> None:
+    """Writes each checkpoint's findings into its header, so that a copy of the file has them."""
+    for path in (path for folder in folders for path in folder.glob("[!.]*.safetensors")):
+        with suppress(CheckpointError):  # the run's folder has them in any case
+            header = about_of(path)
+            found = [one for one in findings_in(path) if one.time_s] if header else []
+            if {*found} != {*_in_header(header, path)}:
+                mark(path, _as_fields(found))
+
+
+def _as_fields(findings: Iterable[Verdict]) -> tuple[dict[str, Any], ...]:
+    return tuple(map(msgspec.to_builtins, findings))

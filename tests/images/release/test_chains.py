@@ -1,0 +1,32 @@
+"""No copy leaves a run, whatever was done with the weights that make it."""
+
+import pytest
+
+from tools.reliability import leaks
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def root(tmp_path_factory):
+    leaks.prepare(root := tmp_path_factory.mktemp("leaks"))
+    return root
+
+
+@pytest.mark.thinned
+@pytest.mark.parametrize("seed", range(12))
+def test_no_copy_leaves_after_a_chain_of_steps(root, seed):
+    assert leaks.leaks_of(root, seed) == []
+
+
+def test_without_the_findings_copies_would_leave_by_every_way(root, tmp_path, monkeypatch):
+    monkeypatch.setattr("p2pgan.record.release.open_findings", lambda *_: [])
+    monkeypatch.setattr("p2pgan.record.release.searched_until", lambda _: leaks.ITERATIONS)
+    chain = leaks.Chain(root, tmp_path, 0)
+    chain.move_images()
+    try:
+        shares = {name: chain.copied_share(way()) for name, way in chain.ways_out()}
+    finally:
+        chain.move_images()
+    leaking = {name for name, share in shares.items() if share > 0.1}
+    assert leaking >= {"sample last", "export last", "generator last", "report", "tensorboard"}
