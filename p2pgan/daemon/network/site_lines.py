@@ -99,9 +99,13 @@ def check_site_name(node: str) -> None:
 
 def site_line(node: str, address: str, public_key: str) -> str:
     """Returns the line that a site sends to the organizer of its group."""
+    return f"{node} {place_text(address)} {key_word(public_key)}"
+
+
+def key_word(public_key: str) -> str:
+    """Returns a key as a site's line has it."""
     key = bytes(z85.decode(public_key))
-    word = base64.b32encode(key + _checksum(key)).decode().lower()
-    return f"{node} {place_text(address)} {_LABEL}{word}"
+    return _LABEL + base64.b32encode(key + _checksum(key)).decode().lower()
 
 
 def read_sites(path: Path) -> list[RawNode]:

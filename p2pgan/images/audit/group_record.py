@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from p2pgan.daemon.network.keys import Keyring, folder_of
+from p2pgan.daemon.network.site_lines import key_word
 from p2pgan.daemon.start.protection import terms
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import P2PGanError, RecordError
@@ -94,4 +95,4 @@ def public_keys(run: Run, node: str) -> dict[str, str]:
         if folder := folder_of(run.config.keys, run.directory.keys):
             ring = Keyring(folder, node, keys)
             keys |= {site: key for site in run.overlay.nodes if (key := ring.key_of(site))}
-    return keys
+    return {site: key_word(key) for site, key in keys.items()}

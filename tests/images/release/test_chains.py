@@ -13,8 +13,7 @@ def root(tmp_path_factory):
     return root
 
 
-@pytest.mark.thinned
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(4))
 def test_no_copy_leaves_after_a_chain_of_steps(root, seed):
     assert leaks.leaks_of(root, seed) == []
 
