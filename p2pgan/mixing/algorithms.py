@@ -222,6 +222,11 @@ class Algorithm:
         return self.own is not None and self.own.algorithm.mix is not None
 
     @property
+    def has_own_messages(self) -> bool:
+        """Whether a custom function chooses what a node sends during the training."""
+        return self.own is not None and self.own.algorithm.send is not None
+
+    @property
     def tuned_as(self) -> str:
         """The built-in algorithm whose tuned defaults this one takes."""
         if not is_own(self.name):
@@ -371,9 +376,10 @@ class Algorithm:
     def mixes_linearly(self, config: RunConfig) -> bool:
         """Returns whether an exchange is a plain weighted average of the nodes' networks.
 
-        It is not with robust aggregation, a custom merge function or sparse compression.
+        It is not with robust aggregation, custom merges or messages, or sparse compression.
         """
-        return config.robust.is_trusting and not self.has_own_mixer and not self.sparse(config)
+        is_custom = self.has_own_mixer or self.has_own_messages
+        return config.robust.is_trusting and not is_custom and not self.sparse(config)
 
     @property
     def sends_images(self) -> bool:

@@ -11,6 +11,9 @@ from torch import Tensor
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
 
+Message = Mapping[str, Any]
+"""What an algorithm's `send` returns: tensors and numbers, by name."""
+
 
 def _no_merit(vector: Tensor) -> float:
     del vector
@@ -94,6 +97,8 @@ class Arrival:
     """The round in which the sender sent it. In lockstep this is also the receiver's round."""
     weight: float = 0.5
     """The weight that `gossip` would give this arrival. The node's own vector gets the rest."""
+    values: Mapping[str, float] = field(default_factory=dict)
+    """The numbers that the sender's `send` has returned, by name. They are finite."""
 
 
 @dataclass(frozen=True)
@@ -116,6 +121,12 @@ class Algorithm:
     """`mix(at, own, arrivals)` returns the node's new vector. It is called for each network that
     has arrivals, but for those that the guard drops."""
     _: KW_ONLY
+    send: Callable[[Exchange, Tensor], Message] | None = None
+    """`send(at, own)` returns a network's message in this round, for all its receivers: tensors and
+    numbers, always of the same names and types. It is not called if a draw has chosen nobody."""
+    read: Callable[[Tensor, Message], Tensor] | None = None
+    """`read(own, message)` returns the vector that a message stands for, or raises to refuse it. It
+    must be quick and keep no state. Without it, that is `message["vector"]`."""
     apart: bool = False
     """Whether receivers are drawn separately for the two networks, as in `gossip-ind`."""
     exchange_every: int | None = None

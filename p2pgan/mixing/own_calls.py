@@ -55,6 +55,7 @@ class Came(NamedTuple):
     sender: str
     round: int
     incoming: Incoming
+    values: Mapping[str, float] = {}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -96,7 +97,7 @@ class OwnExchange:
             drawn: object = draw(at)
             if isinstance(drawn, Iterable) and not isinstance(drawn, str):
                 drawn = [str(peer) if isinstance(peer, str) else peer for peer in drawn]
-        _check_memory(at.memory, "draw", place)
+        check_memory(at.memory, "draw", place)
         if not isinstance(drawn, list) or not all(isinstance(peer, str) for peer in drawn):
             expected = f"`draw` to return a list of node ids, such as `{[*at.neighbors[:1]]}`"
             raise ConfigError(expected=expected, got=described(drawn), at=place, hint=hint)
@@ -196,7 +197,7 @@ class OwnExchange:
             mixed = mix(replace(at, merit=merit, is_mixing=True), own_P.clone(), copies)
         vectors = [own_P, *(arrival.vector for arrival in arrivals)]
         mixed_P = checked_vector(mixed, vectors, "`mix` function", place, hint)
-        _check_memory(at.memory, "mix", place)
+        check_memory(at.memory, "mix", place)
         usual_P = own_P.clone()
         weights = merge(usual_P, [one.incoming for one in came], own_weight)
         rounding_P = ROUNDING * torch.stack(vectors).abs().amax(0)
@@ -221,17 +222,17 @@ def _arrivals(own_P: Tensor, came: Sequence[Came], own_weight: float) -> list[Ar
     means = [one.incoming.weight for one in came if one.incoming.base_P is None]
     of_means = iter(shares(own_weight, means)[1:].tolist())
     arrivals = []
-    for sender, round_, (vector_P, weight, base_P) in came:
+    for sender, round_, (vector_P, weight, base_P), values in came:
         if base_P is None:
             arrival = Arrival(sender=sender, vector=vector_P, weight=next(of_means))
         else:
             share = weight / (own_weight + weight)
             arrival = Arrival(sender=sender, vector=own_P + (vector_P - base_P), weight=share)
-        arrivals.append(replace(arrival, round=round_))
+        arrivals.append(replace(arrival, round=round_, values=values))
     return arrivals
 
 
-def _check_memory(memory: dict[Any, Any], hook: str, place: str) -> None:
+def check_memory(memory: dict[Any, Any], hook: str, place: str) -> None:
     """Refuses what a checkpoint cannot keep, and gives NumPy's numbers the types that it keeps."""
     memory.update({name: one.item() for name, one in memory.items() if isinstance(one, np.generic)})
     for name, kept in memory.items():

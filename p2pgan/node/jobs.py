@@ -126,8 +126,8 @@ class NodeWork:
         """Returns the generated images to send after this round, if any."""
         return b""
 
-    def draw(self, order: do.Draw) -> tuple[tuple[str, ...], ...]:
-        """Returns the receivers that a user's draw chooses for each group of networks."""
+    def draw(self, order: do.Draw) -> ev.Drawn:
+        """Returns the receivers and the message that a user's code chooses for each group."""
         self._cannot(order)
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
@@ -291,7 +291,7 @@ def perform(work: NodeWork, job: Job) -> JobDone:
         case do.Train():
             raise AssertionError("training is sliced by the shell")
         case do.Draw():
-            return JobDone(event=ev.Drawn(receivers=work.draw(job)))
+            return JobDone(event=work.draw(job))
         case do.Mix():
             weights = work.mix(job)
             return JobDone(

@@ -100,7 +100,7 @@ def assemble(
     settings, seal = machine_inputs(plan, overlay, place, known)
     make_work, snapshot = _work_of(plan, place, row)
     differences = None
-    if isinstance(settings, PeerSettings) and settings.encoded_max:
+    if isinstance(settings, PeerSettings) and plan.change_codecs:
         differences = Differences(plan, settings.inspect)
         settings = replace(settings, encode=differences.encode, inspect=differences.inspect)
     return NodeParts(
@@ -248,11 +248,12 @@ def _with_checks(settings: PeerSettings, plan: Plan, place: NodePlace) -> PeerSe
 
 def _with_slow_links(settings: PeerSettings, plan: Plan) -> PeerSettings:
     """Adds how the peer saves traffic: by fewer transfers, and by sending only changes."""
+    most = plan.own_messages.most_bytes if plan.own_messages else 0
     return replace(
         settings,
         round_max=plan.round_max,
         is_paced=plan.model.kind.traits.is_paced,
-        encoded_max=plan.copies(plan.algorithm.mixed).most_bytes if plan.change_codecs else 0,
+        encoded_max=plan.copies(plan.algorithm.mixed).most_bytes if plan.change_codecs else most,
         slow_transfer_s=None if plan.sparse else _slow_transfer_s(plan),
     )
 
@@ -290,6 +291,7 @@ def _own(plan: Plan) -> OwnSettings | None:
         overlay=plan.own_exchange.first,
         draws=chosen.has_own_draw,
         mixes=chosen.has_own_mixer,
+        sends=chosen.has_own_messages,
     )
 
 

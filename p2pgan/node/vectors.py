@@ -242,8 +242,13 @@ def _change_parts(plan: Plan, net: Net) -> list[Segment]:
 def _of_written(plan: Plan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
     """Builds a norm check for received network weights, which decompresses them first if needed."""
 
+    def vector(arrival: Arrival, net: Net) -> Tensor:
+        if (own := plan.own_messages) and arrival.purpose == "mix":
+            return own.read(net, arrival.data, own.first[net]).vector_P
+        return part(plan, arrival, net)
+
     def read(arrival: Arrival) -> np.ndarray:
-        return torch.cat([part(plan, arrival, net) for net in arrival.nets]).numpy()
+        return torch.cat([vector(arrival, net) for net in arrival.nets]).numpy()
 
     return _gate(plan, pieces_of, None if plan.is_plain else read)
 

@@ -333,7 +333,7 @@ def of_schedule(run: Choices, *, has_shares: bool) -> Conflicts:
     """Yields the conflicts with an overlay that has a schedule, which may set the weights too."""
     why = "the overlay has a schedule"
     hint = "`exchange.draw=push` uses the overlay's edges without its schedule"
-    is_own = run.algorithm.has_own_draw or run.algorithm.has_own_mixer
+    is_own = run.algorithm.own is not None
     if is_own or (run.exchanges and not run.has_coordinator and run.family != "average"):
         yield Conflict("algorithm", why, "`gossip` or `gossip-ind`", hint)
     if run.family != "average":

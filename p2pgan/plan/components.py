@@ -39,6 +39,7 @@ _OF_EXCHANGES: Final = {
 PROPERTIES: Final = _OF_EXCHANGES | {
     "weights_only": "messages that hold nothing but weights",
     "exact_values": "whole networks in float32",
+    "usual_messages": "messages in p2pgan's own format",
     "member_table": "a table of all members, and stable neighbors",
     "one_process": "all nodes in one process",
     "common_clock": "nodes that step together",
@@ -178,6 +179,9 @@ def _of_algorithm(run: Choices) -> Iterator[Feature]:
     if chosen.has_own_mixer:
         lost = "plain_mean individual_updates averaged_arrivals"
         yield Feature("an own mixer", keys, "member_table one_process", lost)
+    if chosen.has_own_messages:
+        needs, lost = "member_table one_process exact_values", "plain_mean usual_messages"
+        yield Feature("an own `send`", keys, needs, lost)
     if chosen.staleness:
         lost = "plain_mean individual_updates coordinated_rounds"
         yield Feature("an asynchronous coordinator", keys, "weights_only one_process", lost)
@@ -318,7 +322,7 @@ def _of_defense(run: Choices) -> Iterator[Feature]:
     if config.attack.kind != "none":
         yield Feature("an attack", ("attack.kind",), "one_process")
     if run.forges_vectors:
-        needs = "sent_networks gradient_feedback"
+        needs = "sent_networks gradient_feedback usual_messages"
         yield Feature("an attack that forges vectors", ("attack.kind",), needs)
     if config.attack.kind in AIMED and run.has_coordinator:
         yield Feature("an attack on the others' updates", ("attack.kind",), "common_clock")

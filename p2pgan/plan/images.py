@@ -90,10 +90,9 @@ def shared_images(
 
 
 def resizes_built_in(config: RunConfig) -> bool:
-    """Returns whether a user's GAN makes images of another shape than its built-in data set has."""
+    """Returns whether a user's model makes images of another shape than its built-in data."""
     name = config.model or ""
-    is_users_gan = is_own(name) and task_of(name) in ("gan", "autograd")
-    if not is_users_gan or not is_public(config):
+    if not (is_own(name) and is_public(config)) or model(name).objective is not None:
         return False
     shape, usual = (model(one).image_shape for one in (name, USUAL_MODEL[config.dataset]))
     return shape != usual and shape[0] in (1, 3) and min(shape[1:]) > 1

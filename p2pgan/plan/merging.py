@@ -4,6 +4,7 @@ import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
+from functools import partial
 from typing import Any, ClassVar, Final
 
 import msgspec
@@ -28,6 +29,7 @@ from p2pgan.plan import compatibility
 from p2pgan.plan.compatibility import of_schedule
 from p2pgan.plan.components import Choices
 from p2pgan.plan.plan import Plan
+from p2pgan.protocol.events import Drawn
 from p2pgan.protocol.instructions import Draw, Mix, Scene
 from p2pgan.protocol.settings import PushGuard
 from p2pgan.types import Net
@@ -229,20 +231,27 @@ class Round:
 
 
 class OwnHooks:
-    """Calls the user's `draw` and `mix` for one node. They share the `state`."""
+    """Calls the user's `draw`, `send` and `mix` for one node. They share the `state`."""
 
     def __init__(self, plan: Plan, node: str) -> None:
         self._plan, self._node, self.state = plan, node, OwnState()
         self._overlay: Adjacency | None = None
 
-    def draw(self, order: Draw) -> tuple[tuple[str, ...], ...]:
-        """Returns the receivers of each group of networks."""
-        exchange, scene = self._plan.own_exchange, order.scene
-        now = self._overlay_at(scene)
-        return tuple(
-            tuple(exchange.targets(self._node, self.state, scene.round, nets, scene.ready, now))
-            for nets in order.groups
-        )
+    def draw(self, order: Draw, own: Mapping[Net, Tensor]) -> Drawn:
+        """Returns the receivers and the message of each group of networks, if the user's code
+        chooses them. `own` holds the node's networks."""
+        exchange, messages, scene = self._plan.own_exchange, self._plan.own_messages, order.scene
+        us, now, state = self._node, self._overlay_at(scene), self.state
+        receivers, payloads = [], []
+        for nets in order.groups:
+            peers: Sequence[str] = scene.ready
+            if self._plan.algorithm.has_own_draw:
+                peers = exchange.targets(us, state, scene.round, nets, scene.ready, now)
+                receivers.append(tuple(peers))
+            at = partial(exchange.at, us, scene.round, ready=scene.ready, now=now, state=state)
+            calls = [(at((net,)), own[net]) for net in nets]
+            payloads.append(messages.write(calls) if messages and peers else b"")
+        return Drawn(receivers=tuple(receivers), payloads=tuple(payloads))
 
     def _overlay_at(self, scene: Scene) -> Adjacency:
         self._overlay = scene.overlay or self._overlay or self._plan.own_exchange.first
@@ -255,13 +264,20 @@ class OwnHooks:
         own_E: Tensor,
         incoming: Mapping[str, Incoming],
         merit: Callable[[Tensor], float],
+        values: Mapping[str, Mapping[str, float]],
     ) -> list[float]:
-        """Merges `incoming`, keyed by message id, into `own_E`. Returns each message's share."""
+        """Merges `incoming`, keyed by message id, into `own_E`. Returns each message's share.
+
+        `values` holds the numbers that came with the messages.
+        """
         exchange, scene = self._plan.own_exchange, order.scene
         assert scene is not None
         now = self._overlay_at(scene)
         sent = {arrival.exchange: arrival for arrival in order.arrivals}
-        came = [Came(sent[key].peer, sent[key].round, one) for key, one in incoming.items()]
+        came = [
+            Came(sent[key].peer, sent[key].round, one, values.get(key, {}))
+            for key, one in incoming.items()
+        ]
         at = exchange.at(self._node, scene.round, (net,), scene.ready, now, self.state)
         return exchange.mix(at, own_E, came, order.own, merit)
 

@@ -15,6 +15,7 @@ from itertools import accumulate
 
 import numpy as np
 from torch import Tensor
+from torch.nn.functional import pad
 
 from p2pgan.compression.formats import Codec, Sender
 from p2pgan.compression.sparse import Copies, SparseCodec
@@ -33,7 +34,9 @@ from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing import attacks
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
-from p2pgan.mixing.own_calls import OwnExchange
+from p2pgan.mixing.own import Exchange
+from p2pgan.mixing.own_calls import OwnExchange, OwnState
+from p2pgan.mixing.own_messages import OwnMessages
 from p2pgan.mixing.pairing import Pairings
 from p2pgan.mixing.permutations import Permutations
 from p2pgan.overlay.graph import Overlay
@@ -373,6 +376,23 @@ class Plan(ABC):
             layers={net: layers_of(net, one) for net, one in self.model.networks.items()},
         )
 
+    @cached_property
+    def own_messages(self) -> OwnMessages | None:
+        """Calls a custom algorithm's functions for what is sent, if it has them."""
+        if not self.algorithm.has_own_messages:
+            return None
+        exchange, node = self.own_exchange, self.nodes[0]
+
+        def trial(net: Net) -> Exchange:
+            state = OwnState(losses=dict.fromkeys(NETS, 1.0))
+            return exchange.at(node, 1, (net,), exchange.first[node], exchange.first, state)
+
+        first = {
+            net: pad(one.cpu(), (0, self.exchanged_size(net) - len(one)))
+            for net, one in self.first_vectors.items()
+        }
+        return OwnMessages(exchange.code, first, trial)
+
     @property
     def is_paired(self) -> bool:
         """Whether neighbors meet in pairs after each round, and end with an exact mean."""
@@ -486,7 +506,7 @@ class Plan(ABC):
     @property
     def is_plain(self) -> bool:
         """Whether networks are sent in full as float32, without any compression."""
-        is_whole = not self.sparse and not self.sends_changes
+        is_whole = not (self.sparse or self.sends_changes or self.algorithm.has_own_messages)
         return is_whole and all(codec.is_plain for codec in self.codecs.values())
 
     def sender(self, net: Net) -> Sender:

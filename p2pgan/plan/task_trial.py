@@ -48,7 +48,7 @@ from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_code.digest import CodeReader, outer_values
 from p2pgan.plan.own_step import example_batches, with_own_targets
 from p2pgan.plan.validation import check_privacy
-from p2pgan.text.notes import Say
+from p2pgan.text.notes import Say, warn
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import blamed
 
@@ -96,7 +96,7 @@ def tried(plan: LoadedPlan, clock: Clock | None, say: Say) -> LoadedPlan:
             trial = replace(trial, plan=plan)
         if batch is None:  # a coordinator may have no data
             return plan
-        trial.check(has_coordinator=bool(plan.system.hubs) and clock in ("virtual", "daemons"))
+        trial.check(clock)
         if plan.streams:
             return _with_classes_of_streams(plan, trial.reads_labels)
         return _with_one_class_list(plan, trial.reads_labels, say)
@@ -177,8 +177,13 @@ class _Trial:
                 task.on_round(1, metrics)
         return task
 
-    def check(self, *, has_coordinator: bool) -> None:
-        """Raises a `ConfigError` if the run's result would lack state that the task uses."""
+    def check(self, clock: Clock | None) -> None:
+        """Raises a `ConfigError` if the run's result would lack state that the task uses.
+
+        It warns if nodes that end with one fingerprint will still make different samples.
+        """
+        has_coordinator = bool(self.plan.system.hubs) and clock in ("virtual", "daemons")
+        has_one_result = clock and self.plan.config.final != "none"
         try:
             task = self._trained("", with_round=has_coordinator)
         except ConfigError:  # it may need the id of its node
@@ -197,6 +202,22 @@ class _Trial:
         warn_of_lost(lost, place)
         if has_coordinator:
             self._check_shared_suffices(layer, values)
+        elif has_one_result and (names := self._sampled_with(layer, values)):
+            warn(
+                f"`sample` needs {names_text(names)}, which nodes do not share, so their samples "
+                "differ although they end with one fingerprint; keep a moving average in "
+                "parameters or buffers outside `local`"
+            )
+
+    def _sampled_with(self, layer: TaskLayer, values: list[Tensor]) -> list[str]:
+        """Returns the attributes that stay at a node, and on which its samples depend."""
+
+        def samples(task: Task) -> object:
+            task.node = self.node
+            reseed(task, 0)
+            return dependence.samples_of(task, layer.place)
+
+        return dependence.needed(layer, values, dependence.attribute_names(layer), samples)
 
     def _future(self, task: Task) -> bytes:
         """Returns the results of a task's next steps, and its samples and scores after them."""

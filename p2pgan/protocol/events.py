@@ -142,10 +142,14 @@ class TrainingDone(WorkDone, frozen=True, kw_only=True):
 
 
 class Drawn(WorkDone, frozen=True, kw_only=True):
-    """A user's draw has chosen this round's receivers, as `Draw` asked."""
+    """A user's code has chosen this round's receivers or messages, as `Draw` asked."""
+
+    PAYLOAD = "payloads"
 
     receivers: tuple[tuple[str, ...], ...]
-    """The peers for each group of networks."""
+    """The peers for each group of networks; no entry at all without a user's draw."""
+    payloads: tuple[bytes, ...] = ()
+    """The message for each group; empty bytes stand for the networks."""
 
 
 class MixingDone(WorkDone, frozen=True, kw_only=True):

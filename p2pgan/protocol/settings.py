@@ -421,6 +421,8 @@ class OwnSettings:
     """Whether it chooses the receivers, instead of `PeerSettings.draw`."""
     mixes: bool
     """Whether the algorithm has its own mixing function."""
+    sends: bool = False
+    """Whether it chooses what is sent."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -466,7 +468,7 @@ class PeerSettings(NodeSettings):
     the complete networks.
     """
     encoded_max: int = 0
-    """The maximum size in bytes of the result of `encode`."""
+    """The maximum size in bytes of the result of `encode`, or of a user's message."""
     is_site: bool = False
     """Whether the node is a site whose neighbors hold data that it lacks. A site that starts late
     fetches its neighbors' networks, and it does not resume without its neighbors.

@@ -1,7 +1,10 @@
 """Built-in data are resized for a user's GAN, as a folder of the same images is."""
 
+import warnings
+
 import numpy as np
 import pytest
+import torch
 from PIL import Image
 from torch import nn
 
@@ -35,3 +38,34 @@ def test_a_gan_of_another_shape_learns_the_images_that_a_folder_would_give(tmp_p
     theirs = shared_images(of_folder, shape, tmp_path).dataset.images
     assert len(theirs) > 20
     assert {*map(np.ndarray.tobytes, theirs)} <= {*map(np.ndarray.tobytes, ours)}
+
+
+class Painter(p2pgan.Task):
+    def __init__(self):
+        super().__init__()
+        self.image = nn.Parameter(torch.zeros(1, 12, 12))
+        self.register_buffer("ema", torch.zeros(1, 12, 12))
+        self.sgd = torch.optim.SGD([self.image], 0.1)
+
+    def step(self, batch):
+        self.sgd.zero_grad()
+        (loss := (self.image - batch[0]).square().sum()).backward()
+        self.sgd.step()
+        self.ema.lerp_(self.image.detach(), 0.5)
+        return loss / 1000
+
+    def sample(self, count):
+        return (self.ema + 0.1 * torch.randn(count, 1, 12, 12)).clamp(-1, 1)
+
+
+class PrivatePainter(Painter):
+    local = ("ema",)
+
+
+@pytest.mark.parametrize("task", [Painter, PrivatePainter])
+def test_a_task_gets_resized_data_and_hears_if_its_nodes_will_sample_differently(task, recwarn):
+    warnings.simplefilter("always")
+    run = p2pgan.simulate(model=task, nodes=2, progress=False, **QUICK)
+    assert run.sample(2).shape == (2, 1, 12, 12)
+    is_told = any("`sample` needs `ema`" in str(one.message) for one in recwarn)
+    assert is_told == (task is PrivatePainter)

@@ -14,7 +14,7 @@ PROMISED = {
     *("md-gan-mnist", "md-gan-mnist-small", "md-gan-digits", "md-gan-colour"),
     *("md-gan-moves", "md-gan-places", "md-gan-faults", "md-gan-late"),
     *("md-gan-load", "md-gan-celeba", "md-gan-cifar10", "md-gan-cifar10-small"),
-    "attacks",
+    *("attacks", "under-faults"),
     *("non-iid-digits", "non-iid-mnist", "non-iid-colour", "non-iid-shapes"),
 }
 """Scripts rely on these names."""

@@ -6,17 +6,28 @@ import numpy as np
 import pytest
 import torch
 from msgspec import structs
+from safetensors.torch import save
 
 from p2pgan.compression.formats import words
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig
 from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
-from p2pgan.node.vectors import NORM, NOT_FINITE, VectorEncoder, attacker_of, of_networks, part
+from p2pgan.node.vectors import (
+    MALFORMED,
+    NORM,
+    NOT_FINITE,
+    VectorEncoder,
+    attacker_of,
+    of_networks,
+    part,
+)
+from p2pgan.plan.own_code.registration import register_algorithm
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.types import NETS
+from p2pgan.user_code import brought
 from tests.node.seats import seat_of
 
 FORMATS = ["float32", "bfloat16", "int8"]
@@ -133,3 +144,20 @@ def test_it_aims_with_what_it_has_received():
     voice.hear([came, other])
     assert voice.tell(order(), own) == numbers(experiment, 1.0 + 2 * (1.0 - 2.0))
     assert voice.tell(order(peer="3"), own) == own, "it has not heard from that one"
+
+
+def test_the_gate_checks_what_an_own_message_stands_for():
+    code = brought(f"{Path(__file__).parents[2] / 'examples/rules/top_k.py'}:top_k", "--algorithm")
+    experiment = experiment_of("float32", algorithm=register_algorithm(code))
+    inspect = of_networks(experiment, seat_of("0", Path()))
+
+    def reason(place=3, weight=0.1, **more):
+        entries = {"places": torch.tensor([place]).int(), "weights": torch.tensor([weight]).half()}
+        data = save({f"G.{name}": one for name, one in (entries | more).items()})
+        return inspect(Arrival(peer="1", exchange="e", nets=("G",), round=1, data=data), 1)
+
+    assert reason() == ""
+    assert reason(weight=60_000.0) == NORM
+    assert reason(weight=np.inf) == reason(place=10**9) == MALFORMED
+    assert reason(unknown=torch.ones(1)) == reason(weights=torch.ones(1, 1).half()) == MALFORMED
+    assert inspect(sent(experiment), 1) == MALFORMED  # whole networks

@@ -1,10 +1,12 @@
 """A user's rule replaces only what it gives, on both clocks."""
 
+import json
 import math
 from pathlib import Path
 
 import numpy as np
 import pytest
+import torch
 
 import p2pgan
 
@@ -82,10 +84,51 @@ def test_both_hooks_share_a_memory_and_see_layers_losses_and_merits(tmp_path, cl
     assert {"G.0.weight", "D.0.bias"} <= {*layers}
 
 
-@pytest.mark.parametrize("name", ["by_merit", "base_layers", "by_age"])
+@pytest.mark.parametrize("name", ["by_merit", "base_layers", "by_age", "top_k", "push_sum"])
 @pytest.mark.sampled
 def test_the_examples_end_with_one_generator(tmp_path, clock, name):
     file = RULES / f"{name}.py"
     outcome = simulated(tmp_path, clock, algorithm=f"{file}:{name}")["outcome"]
     assert (outcome["state"], outcome["confirmed"]) == ("finished", [*"0123"])
-    assert len(file.read_text().splitlines()) <= 30
+    assert len(file.read_text().splitlines()) <= (40 if name == "push_sum" else 30)
+
+
+def whole(at, own):
+    return {"vector": own, "round": at.round, "odd": torch.full((3,), -1, dtype=torch.int8)}
+
+
+@pytest.mark.parametrize("more", [{}, {"defaults": "plain"}], ids=["pairs", "permutation"])
+def test_sending_the_whole_vector_is_gossip_and_numbers_reach_the_mixer(tmp_path, clock, more):
+    def mix(at, own, arrivals):
+        assert [one.values for one in arrivals] == [{"round": one.round} for one in arrivals]
+        return plain(at, own, arrivals)
+
+    theirs = simulated(tmp_path / "a", clock, algorithm=p2pgan.Algorithm(mix=plain), **more)
+    ours = simulated(tmp_path / "b", clock, algorithm=p2pgan.Algorithm(mix=mix, send=whole), **more)
+    assert ours["outcome"]["fingerprint"] == theirs["outcome"]["fingerprint"]
+    assert 1 < ours["traffic"]["bytes_total"] / theirs["traffic"]["bytes_total"] < 1.01
+
+
+def test_the_bytes_of_a_compressor_are_counted(tmp_path, clock):
+    simulated(tmp_path, clock, algorithm=f"{RULES / 'top_k.py'}:top_k")
+    records = map(json.loads, (tmp_path / "events.jsonl").read_text().splitlines())
+    sizes = {one["bytes"] for one in records if one["kind"] == "vector_sent"}
+    assert min(sizes) / max(sizes) == pytest.approx(0.15, abs=0.01)  # the last mean is whole
+
+
+@pytest.mark.parametrize(
+    ("hooks", "said"),
+    [
+        ({"send": lambda at, own: own}, "a dictionary of tensors and numbers"),
+        ({"send": lambda at, own: {"mine": own}}, "an entry named `vector`"),
+        ({"send": lambda at, own: {"vector": own[1:]}}, "`read` function to return"),
+        ({"send": lambda at, own: {"vector": own, "n": math.nan}}, "finite numbers"),
+        ({"send": lambda at, own: {"vector": own, str(at.round): 1}}, "always to return"),
+        ({"read": lambda own, message: own}, "`send` to be given with `read`"),
+    ],
+)
+def test_a_wrong_message_is_named_at_its_sender(tmp_path, clock, hooks, said):
+    with pytest.raises(p2pgan.ConfigError, match=said):
+        simulated(
+            tmp_path, clock, algorithm=p2pgan.Algorithm(**hooks), iterations=4, exchange_every=1
+        )

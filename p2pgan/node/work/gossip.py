@@ -47,6 +47,7 @@ from p2pgan.plan.merging import (
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.promise import shared_sums
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.events import Drawn
 from p2pgan.protocol.frames import Arrival
 from p2pgan.record.schema import Recognition, SiteChecked
 from p2pgan.text.notes import note
@@ -108,6 +109,8 @@ class CohortWork(ScoredWork):
         self._push_guard = push_guard(plan)
         self._out_of_line: list[str] = []
         self._own_hooks = OwnHooks(plan, place.node)
+        self._values: dict[Net, dict[str, Mapping[str, float]]] = {}
+        """The numbers in a user's messages that are being merged, by the id of the message."""
         self._details: dict[str, Details] = {}
         config = plan.config
         self._movement = movement(plan.algorithm, config.exchange, self._networks)
@@ -223,8 +226,8 @@ class CohortWork(ScoredWork):
         is_due = is_over and done >= max(1, first_due)
         return self._cohort.pack(self._index, -(-done // plan.exchange_every)) if is_due else b""
 
-    def draw(self, order: do.Draw) -> tuple[tuple[str, ...], ...]:
-        return self._own_hooks.draw(order)
+    def draw(self, order: do.Draw) -> Drawn:
+        return self._own_hooks.draw(order, self._exchanged)
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
         """Applies received messages: mixes in weights, swaps discriminators, or stores images.
@@ -235,16 +238,7 @@ class CohortWork(ScoredWork):
         weights: dict[str, float] = {}
         whole, notes = parts_of(order), MergeNotes()
         is_paired = self._plan.is_paired
-        decoded = {
-            (one.exchange, net): Incoming(
-                self._like_own(one.arrival, net),
-                one.weight,
-                self._base(one.base, net) if one.base else None,
-            )
-            for one in whole
-            for net in one.arrival.nets
-            if one.arrival.purpose != "swap"
-        }
+        decoded = self._decoded(whole)
         if isinstance(order, do.GuardedMix):
             self._guard(order, decoded, notes)
         for one in whole:
@@ -279,11 +273,28 @@ class CohortWork(ScoredWork):
         self._details = notes.details()
         return weights | notes.weights()
 
+    def _decoded(self, whole: list[MixedArrival]) -> dict[tuple[str, Net], Incoming]:
+        """Returns the networks to merge, by the id of their message, and keeps its numbers."""
+        decoded, own = {}, self._plan.own_messages
+        self._values = {net: {} for net in NETS}
+        for exchange, arrival, weight, base in whole:
+            for net in arrival.nets if arrival.purpose != "swap" else ():
+                base_E = self._base(base, net) if base else None
+                if own and arrival.purpose == "mix":
+                    ours_E = self._own(net) if base_E is None else base_E
+                    vector_E, self._values[net][exchange] = own.received(net, arrival.data, ours_E)
+                    self._clamp_moments(vector_E, net)
+                else:
+                    vector_E = self._like_own(arrival, net)
+                decoded[exchange, net] = Incoming(vector_E, weight, base_E)
+        return decoded
+
     def _merge(self, order: do.Mix, net: Net, parts: Mapping[str, Incoming]) -> list[float]:
         """Merges by the user's mixer, the exact mean or the run's rule. Returns the shares."""
         own_E = self._own(net)
         if order.scene is not None:
-            return self._own_hooks.mix(order, net, own_E, parts, partial(self._merit, net))
+            merit = partial(self._merit, net)
+            return self._own_hooks.mix(order, net, own_E, parts, merit, self._values[net])
         is_exact = self._plan.is_paired and order.arrivals[0].purpose == "average"
         return (merge if is_exact else self._mixers[net])(own_E, [*parts.values()], order.own)
 

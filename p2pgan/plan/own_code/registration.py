@@ -22,11 +22,13 @@ def register_algorithm(code: Brought) -> str:
     """
     own = _instance(code, Algorithm, "draw=..., mix=...")
     _check_functions(code, {"draw": "at", "mix": "at, own, arrivals"}, optional=True)
+    _check_functions(code, {"send": "at, own", "read": "own, message"}, optional=True)
+    _check_field(code, "send", "given with `read`", fits=bool(own.send or not own.read))
     _check_field(code, "apart", "`True` or `False`", fits=isinstance(own.apart, bool))
     if own.exchange_every is not None:
         _check_count(code, "exchange_every")
     period = own.exchange_every or ALGORITHMS["gossip"].usual_period
-    name = _name(code, own.draw, own.mix, own.apart, period)
+    name = _name(code, own.draw, own.mix, own.apart, period, *filter(None, (own.send, own.read)))
     return OWN_ALGORITHMS.add(name, OwnCode(own, code.place))
 
 

@@ -427,7 +427,7 @@ class FreshPairs(SharedWork):
         parcel = Parcel(
             weight=self._images,
             number=self.progress[group],
-            data=settings.encode(peer, nets) if is_sparse or is_asked else b"",
+            data=self.payload(peer, nets, as_changes=is_sparse or is_asked),
             is_kept=True,
         )
         self.transfers.send(key, nets, self.round, parcel)

@@ -346,23 +346,29 @@ class PeerMachine(Machine):
             self._lonely_rounds += not ready
             if self._trade.is_due(ready, is_news=self._trained.is_news):
                 own, view = self._settings.own, self._trade.own_view
-                if own and own.draws and view:  # a user's code may block, so it runs as a job
+                if own and (own.draws or own.sends) and view:  # it may block, so it runs as a job
                     self._enter(Cause.TRAINED)
                     scene = view.scene(self._next_round(), ready)
                     self._core.emit(do.Draw(groups=self._settings.groups, scene=scene))
                     return
                 self._trade.send(ready, self._next_round())
+        self._mix_or_wait()
+
+    def _mix_or_wait(self) -> None:
         if self._trade.is_waiting:
             self._enter(Cause.SWAP_DUE)
         else:
             self._mix_arrivals(Cause.TRAINED)
 
     def _drawn(self, event: ev.Drawn) -> None:
-        """Ends the exchange with the receivers that a user's draw has chosen."""
-        self._trade.own_receivers = dict(zip(self._settings.groups, event.receivers, strict=True))
-        if not self._reason:
-            self._trade.send(self._neighborhood.ready(), self._next_round())
-        self._mix_arrivals(Cause.TRAINED)
+        """Goes on with the receivers and the messages that a user's code has chosen."""
+        groups = self._settings.groups
+        self._trade.own_receivers = dict(zip(groups, event.receivers, strict=False))
+        self._trade.own_payloads = dict(zip(groups, event.payloads, strict=False))
+        ready = self._neighborhood.ready()
+        if not self._reason and self._trade.is_due(ready, is_news=self._trained.is_news):
+            self._trade.send(ready, self._next_round())
+        self._mix_or_wait()
 
     def _mix_if_swapped(self) -> None:
         if self.phase is Phase.SWAPPING and not self._trade.is_waiting:

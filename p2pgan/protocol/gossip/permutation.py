@@ -125,7 +125,7 @@ class Permutation(Strategy):
         parcel = Parcel(
             weight=settings.weighting.give(1) if settings.weighting else 0.0,
             number=self._turn,
-            data=settings.encode(peer, nets) if settings.slow_transfer_s is None else b"",
+            data=self.payload(peer, nets, as_changes=settings.slow_transfer_s is None),
         )
         self.exchanges.send(peer, nets, round=self._round, parcel=parcel)
 

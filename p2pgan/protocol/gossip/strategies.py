@@ -81,7 +81,8 @@ class Strategy(ABC):
     `go_on` in that order.
     """
 
-    __slots__ = ("core", "exchanges", "neighborhood", "own_receivers", "own_view", "settings")
+    __slots__ = ("core", "exchanges", "neighborhood", "own_payloads", "own_receivers", "own_view",
+                 "settings")  # fmt: skip
 
     def __init__(
         self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
@@ -91,6 +92,13 @@ class Strategy(ABC):
         self.own_view = OwnView(core, settings.own.overlay) if settings.own else None
         self.own_receivers: Mapping[Nets, Sequence[str]] = {}
         """The peers that a user's draw has chosen for each group of networks in this round."""
+        self.own_payloads: Mapping[Nets, bytes] = {}
+        """The message that a user's `send` has made of each group in this round."""
+
+    def payload(self, peer: str, nets: Nets, *, as_changes: bool) -> bytes:
+        """Returns what to send to a peer. Empty bytes stand for the whole networks."""
+        own = self.own_payloads.get(nets, b"")
+        return own or (self.settings.encode(peer, nets) if as_changes else b"")
 
     def drawn(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
         """Randomly chooses which of the connected peers in `ready` (not empty) get this node's
@@ -283,8 +291,7 @@ class Push(Strategy):
                 peers = lanes.with_room(peers)
             weight = rule.give(len(peers)) if rule is not None and peers else 0.0
             for peer in peers:
-                data = self.settings.encode(peer, nets) if encodes else b""
-                parcel = Parcel(weight=weight, data=data)
+                parcel = Parcel(weight=weight, data=self.payload(peer, nets, as_changes=encodes))
                 exchange = self.exchanges.send(peer, nets, round=round, parcel=parcel)
                 if lanes:
                     lanes.sent(peer, exchange, self.core.now)

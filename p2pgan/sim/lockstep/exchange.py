@@ -10,6 +10,7 @@ Shape letters: N nodes, O nodes of one rank, E values of a network as it is exch
 import math
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from itertools import product
 from typing import Any, ClassVar
 
 import numpy as np
@@ -25,6 +26,7 @@ from p2pgan.gan import judges as judges_module
 from p2pgan.gan.size_table import counts_guarded
 from p2pgan.mixing import attacks
 from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Incoming, Rows, arrival_weight
+from p2pgan.mixing.own import Exchange
 from p2pgan.mixing.own_calls import Came, OwnState
 from p2pgan.mixing.peer_selection import Arrivals, in_turns
 from p2pgan.node.work.gossip import without_negative_moments
@@ -160,7 +162,9 @@ class NodewiseExchange:
             groups, nodes = plan.algorithm.groups, range(len(plan.nodes))
             self._copies = {(nets, i): plan.copies(nets) for nets in groups for i in nodes}
         self.sizes: dict[Sequence[Net], dict[tuple[str, str], int]] = {}
-        """Bytes of the last sparse messages, by group, sender and receiver."""
+        """Bytes of the last sparse or custom messages, by group, sender and receiver."""
+        self._values: dict[tuple[Net, int], Mapping[str, float]] = {}
+        """The numbers in the last custom messages, by network and sender."""
         self.details: dict[Sequence[Net], dict[tuple[str, str], Details]] = {}
         """Further log fields of the last messages, by group, sender and receiver."""
 
@@ -180,15 +184,39 @@ class NodewiseExchange:
         nearest = message.nearest([self._exchanged[net][receiver] for net in nets])
         return {net: one.to(self._exchanged[net]) for net, one in zip(nets, nearest, strict=True)}
 
+    def _at(self, net: Net, node: int, round_: int) -> Exchange:
+        exchange, id_ = self._plan.own_exchange, self._plan.nodes[node]
+        first, state = exchange.first, self._own_states.of(node)
+        return exchange.at(id_, round_, (net,), first[id_], first, state)
+
     def _own_mix(
         self, net: Net, node: int, round_: int, incoming: Mapping[int, Incoming], own: float
     ) -> list[float]:
-        exchange, ids = self._plan.own_exchange, self._plan.nodes
-        came = [Came(ids[source], round_, one) for source, one in incoming.items()]
-        first, state = exchange.first, self._own_states.of(node)
-        at = exchange.at(ids[node], round_, (net,), first[ids[node]], first, state)
-        merit = partial(self._merit, net, node)
-        return exchange.mix(at, self._exchanged[net][node], came, own, merit)
+        ids, merit = self._plan.nodes, partial(self._merit, net, node)
+        came = [
+            Came(ids[j], round_, one, self._values.get((net, j), {})) for j, one in incoming.items()
+        ]
+        own_E = self._exchanged[net][node]
+        return self._plan.own_exchange.mix(self._at(net, node, round_), own_E, came, own, merit)
+
+    def _custom(
+        self, nets: Sequence[Net], senders: Sequence[Sequence[int]], round_: int
+    ) -> dict[Net, list[dict[int, Tensor]]]:
+        """Returns what each node reads in a user's messages, and notes their sizes."""
+        custom, ids, own = self._plan.own_messages, self._plan.nodes, self._exchanged
+        assert custom is not None
+        drawn = {j for sources in senders for j in sources}
+        sending = sorted(drawn) if self._plan.algorithm.has_own_draw else range(len(ids))
+        data = {
+            j: custom.write([(self._at(n, j, round_), own[n][j]) for n in nets]) for j in sending
+        }
+        messages: dict[Net, list[dict[int, Tensor]]] = {net: [{} for _ in ids] for net in nets}
+        for (node, sources), net in product(enumerate(senders), nets):
+            for j in sources:
+                self.sizes[nets][ids[j], ids[node]] = len(data[j])
+                read = custom.received(net, data[j], own[net][node])
+                messages[net][node][j], self._values[net, j] = read
+        return messages
 
     def _merit(self, net: Net, node: int, vector_E: Tensor) -> float:
         plan = self._plan
@@ -196,11 +224,13 @@ class NodewiseExchange:
         return plan.merit(net, vector_E, own, plan.nodes[node])
 
     def _messages(
-        self, nets: Sequence[Net], senders: Sequence[Sequence[int]], *, is_training: bool
+        self, nets: Sequence[Net], senders: Sequence[Sequence[int]], round_: int | None
     ) -> dict[Net, list[dict[int, Tensor]]]:
         """Returns what each node receives from each of its `senders`: encoded, or forged."""
         self.sizes[nets] = {}
-        if self._copies is not None and is_training:
+        if self._plan.own_messages and round_ is not None:
+            return self._custom(nets, senders, round_)
+        if self._copies is not None and round_ is not None:
             sparse = [
                 {source: self._sparse(nets, source, node) for source in sources}
                 for node, sources in enumerate(senders)
@@ -241,7 +271,7 @@ class NodewiseExchange:
         heard = [_row(rows, node) for node in range(len(rows.row_of_N))]
         ids, notes = self._plan.nodes, [MergeNotes() for _ in heard]
         senders = [sources.tolist() for sources, _, _ in heard]
-        messages = self._messages(nets, senders, is_training=round_ is not None)
+        messages = self._messages(nets, senders, round_)
         if limited is not None:
             rows = limited(messages)
             heard = [_row(rows, node) for node in range(len(heard))]

@@ -14,7 +14,8 @@ from p2pgan.mixing.guard import Gap, Verdict, admitted, gap_between, step_of
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.plan.merging import Details, guards_of, push_guard, push_verdict, trained_values
 from p2pgan.plan.plan import Plan
-from p2pgan.protocol.gossip.last_mean import precedence, rounds_to_mean
+from p2pgan.protocol.gossip.contacts import precedence
+from p2pgan.protocol.gossip.last_mean import rounds_to_mean
 from p2pgan.protocol.suspicions import Steps, Suspicions
 from p2pgan.record.schema import OutOfLineReason, PeerOutOfLine
 from p2pgan.sim.lockstep.last_step import MeanTree, trusted
