@@ -7,7 +7,7 @@ import { linkTo } from "./place.js";
 import { standing } from "./runs.js";
 import { offer } from "./save.js";
 import { reporter } from "./trouble.js";
-import { bytes, count, many, nameScoresBy, number } from "./words.js";
+import { bytes, count, many, nameScoresBy, number, time } from "./words.js";
 
 const LINES = 6; // methods that are drawn until the user ticks others
 
@@ -65,6 +65,7 @@ function cells(group) {
     median(group.fid, number, group.is_winner, group.copies),
     median(group.ms, number),
     median(group.bytes, bytes),
+    median(group.time_s, time),
   ];
 }
 
