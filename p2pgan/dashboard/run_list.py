@@ -405,7 +405,7 @@ def _group(group: Group, begun: Mapping[str, _Entry], judged: str) -> dict[str, 
         "runs": [{"seed": seed, "run": entry and entry.row} for seed, entry in entries.items()],
         **{score: group.median(f"{judged}.{score}.mean") for score in SCORES},
         "bytes": group.median("traffic.bytes_per_node"),
-        "time_s": group.median("virtual.duration_s") or group.median("speed.wall_s"),
+        "time_s": group.median("virtual.duration_s") or group.median("speed.processor_s"),
         "is_pool": is_pool(group),
         "copies": group.median(COPIES),
         "curves": _over_seeds(

@@ -40,6 +40,7 @@ from p2pgan.protocol.settings import (
     Timing,
     ViewSettings,
 )
+from p2pgan.results.scoring_step import cover_of
 from p2pgan.seeds import stream
 from p2pgan.types import COORDINATOR, Net
 
@@ -408,7 +409,7 @@ def sum_settings(plan: Plan, place: NodePlace, *, ways: int) -> SumSettings | No
     """
     if not plan.sums_bytes:
         return None
-    is_hub = place.node == COORDINATOR
+    is_hub, cover = place.node == COORDINATOR, cover_of(plan, place.node)
     return SumSettings(
         masks=Masks(
             place.node,
@@ -418,7 +419,8 @@ def sum_settings(plan: Plan, place: NodePlace, *, ways: int) -> SumSettings | No
         ),
         bytes=plan.sums_bytes,
         most=most_nodes(plan.sums_bytes),
-        gives=not is_hub and plan.gives_sums(place.node),
+        gives=not is_hub and cover > 0,
+        cover=cover,
         ways=ways,
         is_hub=is_hub,
     )

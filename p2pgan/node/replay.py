@@ -276,7 +276,7 @@ def _plan(header: TapeHeader, overlay: Overlay) -> LoadedPlan:
     )
     if header.gives_sums is None:
         return run
-    images = images_min(run.scoring.scorer.features) if header.gives_sums else 1
+    images = images_min(run.scoring.scorer.features) if header.gives_sums else header.tests
     return replace(run, tests={header.node: np.arange(images)})
 
 

@@ -195,6 +195,8 @@ class TapeHeader(TapeStamp, frozen=True, kw_only=True):
     gives_sums: bool | None
     """Whether the node contributes to the summed test statistics; `None` if the run sums none."""
     is_fresh: bool
+    tests: int = 1
+    """The number of the node's test images, where they are too few for `gives_sums`."""
 
     @classmethod
     def of(
@@ -223,6 +225,7 @@ class TapeHeader(TapeStamp, frozen=True, kw_only=True):
             known=members,
             sealed=place.resumption.sealed.encode() if place.resumption is not None else None,
             gives_sums=plan.gives_sums(place.node) if plan.sums_bytes else None,
+            tests=len(plan.tests.get(place.node, ())),
             is_fresh=place.is_fresh,
         )
 

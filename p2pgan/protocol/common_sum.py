@@ -115,7 +115,8 @@ class CommonSum:
         self._neighborhood, self._exchanges = neighborhood, exchanges
         self._machine = machine
         self._alarms: Alarms[str] = Alarms(core, SUM_TIMER)
-        self._rows = {core.us.node: Summand(node=core.us.node, boot=core.us.boot)}
+        own = Summand(node=core.us.node, boot=core.us.boot, cover=settings.cover)
+        self._rows = {own.node: own}
         self._former: Summand | None = None
         """The last row of our previous boot, if that had masked its sums."""
         self._number = 0

@@ -262,6 +262,8 @@ class SumSettings:
     """The maximum number of nodes whose sums are held at once."""
     gives: bool = True
     """Whether this node has enough images to contribute. Otherwise it only receives the total."""
+    cover: float = 1.0
+    """Its images as a share of those that hide a single one in a sum; see `Summand.cover`."""
     wait_s: float = 2.0
     """How long the roster must be stable before sums are masked."""
     ways: int = 2

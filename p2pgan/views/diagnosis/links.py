@@ -128,6 +128,8 @@ def _measured(
 ) -> Link:
     back, together = pair[::-1], run.together(pair)
     together_s = length_s(together)
+    returns_s = (to_s for end in pair for _, to_s in run.rests(end, "dead", "stopped", "asleep"))
+    together = without(together, [(at_s, at_s + _RECONNECT_S) for at_s in returns_s])
     arrived = crossed[pair], crossed[back]
     transfer_s, size_bytes = _transfer(run, pair)
     down_s = length_s(common(run.out_of_reach(*pair) + run.out_of_reach(*back), together))

@@ -36,11 +36,18 @@ def sum_of(nodes):
 class Sharers(Party):
     """Peers that share statistics. Rounds take 10 seconds."""
 
-    def __init__(self, edges, *, alone=(), scorers=None, words=None, seed=0, **choices):
+    def __init__(
+        self, edges, *, alone=(), scorers=None, words=None, seed=0, covers=None, **choices
+    ):
         self._scorers, self._words = scorers or {}, words or {}
         nodes = sorted({node for edge in edges for node in edge})
         overrides = {
-            node: {"common": common(node, seed, gives=node not in alone)} for node in nodes
+            node: {
+                "common": common(
+                    node, seed, gives=node not in alone, cover=(covers or {}).get(node, 1.0)
+                )
+            }
+            for node in nodes
         }
         for node, data in self._words.items():
             sized = dataclasses.replace(overrides[node]["common"], bytes=len(data))

@@ -37,6 +37,19 @@ def test_who_has_too_few_images_gives_none_and_knows_the_sum():
     assert not party.keys["c"]
 
 
+@pytest.mark.parametrize(
+    ("covers", "is_summed"),
+    [((0.5, 0.5, 0.5), True), ((0.25, 0.5, 1.0), False), ((0.125, 0.125, 0.125), False)],
+)
+def test_small_sites_sum_only_what_no_member_can_take_apart(covers, is_summed):
+    party = Sharers(COMPLETE, covers=dict(zip("abc", covers, strict=True)))
+    party.start()
+    party.settle()
+    for node in party.members:
+        party.check(node, *["abc"] * is_summed)
+    assert any(party.keys.values()) == is_summed
+
+
 def test_two_make_no_sum():
     party = Sharers(COMPLETE, alone="c")
     party.start()
