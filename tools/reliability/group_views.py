@@ -74,7 +74,7 @@ class Group:
         (folder / "sites.txt").write_text("\n".join(lines))
         quick = "--set dataset=digits --set score.times=1 --set score.samples=32"
         self.run(f"overlay new --sites sites.txt --minutes 1 {quick} --out group.json")
-        self.nodes = {site: self.start(site) for site in SITES}
+        self.nodes: dict[str, subprocess.Popen[bytes]] = {}
 
     def _network(self) -> list[str]:
         switch = f"{self._space}-switch"
@@ -151,6 +151,7 @@ def watching(run: Path) -> Iterator[Callable[[], str]]:
     """Keeps a run's dashboard open, and yields a function that reads its status strip."""
     from playwright.sync_api import sync_playwright
 
+    run.mkdir()
     command = [sys.executable, "-m", "p2pgan", "dashboard", str(run)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
         try:
@@ -163,7 +164,13 @@ def watching(run: Path) -> Iterator[Callable[[], str]]:
                 page.on("pageerror", errors.append)
                 assert server.stdout is not None
                 page.goto(server.stdout.readline().strip())
-                yield lambda: f"{page.locator('.glance').first.inner_text()} {errors or ''}"
+
+                def strip() -> str:
+                    if not page.locator(".glance").first.is_visible():
+                        page.locator("#list tbody th a").first.click()
+                    return f"{page.locator('.glance').first.inner_text()} {errors or ''}"
+
+                yield strip
         finally:
             server.terminate()
 
@@ -217,8 +224,11 @@ def mistakes(seed: int, folder: Path, *, has_namespaces: bool, has_browser: bool
     print(f"seed {seed}: {blow} of `{victim}`", flush=True)
     with ExitStack() as stack:
         group = Group(stack, folder, has_namespaces=has_namespaces)
-        until(lambda: all(map(group.has_trained, SITES)), "the sites do not train")
         strip = stack.enter_context(watching(folder / victim)) if has_browser else None
+        group.nodes = {site: group.start(site) for site in SITES}
+        until(lambda: all(map(group.has_trained, SITES)), "the sites do not train")
+        if strip:
+            strip()
         with group.struck(blow, victim):
             began_s = time.time()
             time.sleep(rng.uniform(20, 28) if blow == "cut" else rng.uniform(8, 20))
