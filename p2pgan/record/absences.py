@@ -56,10 +56,11 @@ class Absences:
                 excused = self._unmet if self._has_ended else self._absent
                 self.resume(self._neighbors - excused - self._detached, self._iterations)
             case schema.RoundFinished():
-                self._round, self._iterations, self._has_ended = body.round, body.iterations, False
-                self._trained += 1
+                if body.round > self._round:  # a round that a restart repeats counts once
+                    self._round, self._trained = body.round, self._trained + 1
+                    self._missed.update(self._absent)
+                self._iterations, self._has_ended = body.iterations, False
                 self._finished.clear()
-                self._missed.update(self._absent)
             case schema.PeerJoined(peer=peer) | schema.PeerRecovered(peer=peer):
                 self._meet({peer})
             case schema.Confirmed():  # these have taken part, if only over other links

@@ -87,6 +87,7 @@ class NodeFacts:
         self.iterations, self.used_s = 0, 0.0
         self.earlier: list[Problem] = []
         """What it reported when it finished, unless it has trained since."""
+        self.starts = self.stops = 0
         self.is_extended = False
         """Whether it has trained again after it had finished."""
         self._late: list[object] | None = None
@@ -97,15 +98,20 @@ class NodeFacts:
         """Whether it has finished in an earlier start, and has not trained since."""
         return self._late is not None
 
+    def outlasted(self, finished: set[str]) -> set[str]:
+        """Returns those of the `finished` nodes that it has missed only because it was down."""
+        return finished if self.starts > max(1, self.stops) else finished & self.absences.unreturned
+
     def add(self, body: object) -> None:
         match body:
             case schema.NodeStarted():
+                self.starts += 1
                 if self.stop and self.stop.reason == "finished":
                     self.earlier += self.stop.problems or ()
                     self._late = self._late or []
                 self.stop = self.stored = None
             case schema.NodeStopped():
-                self.stop, self.iterations = body, body.iterations
+                self.stop, self.iterations, self.stops = body, body.iterations, self.stops + 1
             case RunOutcome():
                 self.stored = body
             case schema.RoundFinished():
@@ -307,7 +313,7 @@ def _problems(
         found = one.stored.problems if one.stored else own
         if node in finished or not has_result:
             # Its neighbors may have finished while it was down.
-            ahead = finished & one.absences.unreturned
+            ahead = one.outlasted(finished)
             found = [p for p in found if p.code != "left_early" or not ahead >= {*p.nodes}]
             # Another node may seem dead only because its link has failed.
             reported += (p for p in found if p.code != "died" or not finished >= {*p.nodes})
@@ -338,8 +344,7 @@ def _told_by_others(
     told = {case for vote in votes if vote and vote.missing for case in vote.missing.items()}
     # The logs at hand may show that only a link has failed.
     told -= {(node, "died") for node in finished}
-    unreturned = {peer for one in nodes.values() for peer in one.absences.unreturned}
-    told -= {(node, "left_early") for node in finished & unreturned}
+    told -= {(node, "left_early") for one in nodes.values() for node in one.outlasted(finished)}
     told -= {(peer, "absent") for one in nodes.values() for peer in one.heard}
     return [Problem(code=code, nodes=[node]) for node, code in sorted(told) if node not in named]
 

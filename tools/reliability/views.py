@@ -247,6 +247,10 @@ def false_views(directory: RunDirectory, truth: Truth) -> Iterator[str]:
     has_result = any(end.states[node] == "finished" for node in holders)
     if outcome and outcome.state == "finished" and not has_result:
         yield "no node has finished, but the run is called finished"
+    if outcome and not any(one.kind in OF_LINKS for one in truth.outages):
+        for node in outcome.missing:
+            if end.states[node] == "finished" and not truth.hit(node, *OF_NODES):
+                yield f"`{node}` was always there, but the outcome misses it"
     if not truth.outages and not (outcome and outcome.status == 0 and not outcome.missing):
         yield f"nothing has happened, but the outcome is {outcome}"
     if outcome and has_result and outcome.iterations != end.iterations:

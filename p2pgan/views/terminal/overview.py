@@ -511,7 +511,7 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
     if not nodes:
         return ""
     titles = titles_of(summary.scorer)
-    titles["fid"] = shown_metrics(summary.scorer, summary.metrics)["fid"].title
+    titles["fid"] = summary.curves.metric or shown_metrics(summary.scorer, {})["fid"].title
     if "d" not in networks_of(summary.scorer):
         titles["loss_g"] = "training loss"
     columns = [
