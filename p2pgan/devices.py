@@ -61,7 +61,8 @@ def _inverse_roots(covariances: Tensor, floor: float) -> Tensor:
     for _ in range(_ROOT_STEPS):
         factors = torch.baddbmm(identity, inverses, roots, beta=1.5, alpha=-0.5)
         roots, inverses = roots @ factors, factors @ inverses
-    return (inverses / scales.sqrt()).to(covariances.dtype).view_as(covariances)
+    found: Tensor = inverses / scales.sqrt()
+    return found.to(covariances.dtype).view_as(covariances)
 
 
 def wait_for(device: torch.device) -> None:
