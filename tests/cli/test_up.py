@@ -7,14 +7,17 @@ import signal
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
+from p2pgan import simulate
 from p2pgan.cli.app import app
 from p2pgan.errors import P2PGanError
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import NodeStarted, NodeStopped
+from p2pgan.results.saved import Run
 from p2pgan.views.summary import unaccounted
 
 pytestmark = pytest.mark.slow
@@ -128,3 +131,25 @@ def test_what_cannot_be_run_is_one_line(tmp_path, monkeypatch, arguments, told):
     assert told in str(result.exception)
     assert "\n" not in str(result.exception)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"algorithm": "gossip-ind", "nodes": 3},
+        {"algorithm": f"{Path(__file__).parents[2] / 'examples/rules/top_k.py'}:top_k", "nodes": 2},
+        {"algorithm": "centralised", "nodes": 1},
+    ],
+    ids=["permutation", "own messages", "centralised"],
+)
+def test_daemons_of_the_thesis_end_with_the_generators_of_lockstep(tmp_path, settings):
+    settings |= {"defaults": "plain", "iterations": 80}
+    options = [word for key, value in settings.items() for word in ("--set", f"{key}={value}")]
+    up = command(*options, "--set", "daemon.threads=1", "--out", "up")
+    done = subprocess.run(up, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    engine = {"threads": 1, "block_nodes": 1}
+    simulate(out=tmp_path / "lockstep", engine=engine, device="cpu", progress=False, **settings)
+    theirs, ours = (Run.open(tmp_path / name) for name in ("lockstep", "up"))
+    for node in theirs.saved_nodes:
+        assert ours.checkpoint(node).generator.equal(theirs.checkpoint(node).generator)

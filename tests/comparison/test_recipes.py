@@ -1,11 +1,14 @@
 """Every recipe is a configuration that can be run, and a grid."""
 
 import pytest
+from msgspec.structs import replace
 
 from p2pgan.comparison.grid import Recipe, names, plan, recipe
 from p2pgan.config.toml import config_from
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.plan.compatibility import conflicts
 
 PROMISED = {
     "quickstart",
@@ -110,3 +113,13 @@ def test_on_celeba_each_competitor_has_its_own_settings():
     }
     usual = (200, 0.003, 0.002, 0.5, 0.999)
     assert told == {"centralised": usual, "fl-gan": usual, "md-gan": (40, 0.001, 0.004, 0.0, 0.9)}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", sorted(PROMISED))
+def test_it_runs_in_virtual_time_unless_it_needs_feedback_among_peers(name):
+    found = recipe(name)
+    for cell, config in plan(found.config, replace(found.grid, clock="virtual", seeds=(0,))):
+        refused = conflicts(config, cell.clock, algorithm(cell.algorithm))
+        keys = {one.key for one in refused} - {"score.discriminators"}  # of a coordinator's workers
+        assert not keys or cell.algorithm == "gossip-feedback"
