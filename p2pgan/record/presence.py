@@ -99,6 +99,12 @@ class Presence:
         spans = zip(changes, ends_s, strict=False)
         return [(from_s, to_s) for (from_s, state), to_s in spans if state in states]
 
+    def lives(self, node: str) -> list[Span]:
+        """Returns when a node's process was there, up to the latest record."""
+        spans = self.spans(node, *{*STATES} - ENDED - {"unknown"})
+        is_known = node in self.logged or node in self.accounts
+        return [(max(0.0, a), min(b, self.now_s)) for a, b in spans if is_known]
+
     @property
     def gone(self) -> set[str]:
         """The nodes without a stop that are dead, or that were lost and have been silent since."""

@@ -14,6 +14,7 @@ from p2pgan.overlay.layout import positions
 from p2pgan.overlay.properties import IDEAL_LINK
 from p2pgan.record import schema
 from p2pgan.record.order import RecordClock
+from p2pgan.record.presence import Presence
 from p2pgan.record.rundir import Log
 from p2pgan.record.schema import Record
 from p2pgan.types import COORDINATOR
@@ -70,7 +71,7 @@ def graph_of(log: Log, format: str) -> Overlay:
             row.pop("latency_ms", None)
     if format == "gexf":
         ways = story.ways()
-        nodes = {node: totals | story.node_times(node) for node, totals in nodes.items()}
+        nodes = {node: totals | story.node_times(node, state.presence) for node, totals in nodes.items()}
         rows = [row | {"spells": ways[pair]} for row in rows if (pair := _ends(row)) in ways]
     if format == "dot":
         most = max((row["weight"] for row in rows), default=0) or 1
@@ -117,9 +118,6 @@ class _Story:
         self.run = ""
         self._scorer = ""
         self._clock = RecordClock()
-        self._own: dict[str, schema.Scores] = {}
-        """Each node's latest scores before a last step, which makes all nodes alike."""
-        self._there: dict[str, list[Spell]] = {}
         self._scores: defaultdict[str, list[tuple[float, dict[str, float | None]]]]
         self._scores = defaultdict(list)
         self._half_ways: dict[str, tuple[Pair, float]] = {}
@@ -131,24 +129,14 @@ class _Story:
         self._clock.see(record)
         now_s = self._clock.since_s(record)
         node, body = record.node, record.body
-        if node and not isinstance(body, schema.RunStarted | schema.FaultInjected):
-            self._be_there(node, now_s, begins=isinstance(body, schema.NodeStarted))
         match body:
             case schema.VectorSent() | schema.VectorReceived():
                 self._end_of_way(body.exchange, pair_of(node, body.peer), now_s)
             case schema.VectorDropped() if body.exchange in self._half_ways:
                 self._end_of_way(body.exchange, pair_of(node, body.peer), now_s)
             case schema.Scores():
-                if body.after is None:
-                    self._own[node] = body
                 self._scorer = LOSS if isinstance(body, schema.Evaluated) else ""
                 self._scores[node].append((now_s, {"fid": body.fid, "ms": body.ms}))
-
-    def _be_there(self, node: str, now_s: float, *, begins: bool) -> None:
-        spells = self._there.setdefault(node, [])
-        if begins or not spells:
-            spells.append((now_s, now_s))
-        spells[-1] = spells[-1][0], now_s
 
     def _end_of_way(self, exchange: str, pair: Pair, now_s: float) -> None:
         half = self._half_ways.pop(exchange, None)
@@ -159,26 +147,26 @@ class _Story:
 
     def node_totals(self, state: RunState) -> dict[str, dict[str, Any]]:
         """Returns the final counts and scores of each node."""
-        totals = {}
+        totals, trained = {}, state.history.curve.last()
         for node in state.nodes():
             fields: dict[str, Any] = msgspec.structs.asdict(row := node.traffic)
             del fields["node"]
             fields |= {"rounds": node.rounds, "iterations": node.iterations} if node.rounds else {}
             if scores := state.history.latest.current.get(row.node):
-                scores = self._own.get(row.node, scores) if scores.after else scores
-                fields |= {"fid": scores.fid, "ms": scores.ms}
+                own = trained.get(row.node, scores) if scores.after else scores  # before a last step
+                fields |= {"fid": own.fid, "ms": own.ms}
             totals[row.node] = {
                 k: v for k, v in worded(fields, self._scorer).items() if v is not None
             }
         return totals
 
-    def node_times(self, node: str) -> dict[str, Any]:
+    def node_times(self, node: str, presence: Presence) -> dict[str, Any]:
         """Returns a node's time-dependent attributes for an animated GEXF graph.
 
         These are the periods in which it was running, and each score with the period in which it
         was the latest.
         """
-        spells = _united(self._there.get(node, []))
+        spells = _united(presence.lives(node))
         if not spells:
             return {}
         times: dict[str, Any] = {"spells": spells}

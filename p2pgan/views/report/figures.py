@@ -121,8 +121,6 @@ def _some[Item](items: Sequence[Item], most: int) -> list[Item]:
 LANES_MAX: Final = 40
 """The most lanes of the timeline. The nodes with the most incidents are shown."""
 
-_RUNNING: Final = ("waiting", "up", "paused", "asleep", "degraded", "suspect")
-
 VALUES_MAX, LINKS_MAX = 25, 1000
 """The most rows for a line of a chart, and in the table of links."""
 
@@ -335,12 +333,12 @@ class Figures:
 
     def _lanes(self, nodes: list[str], x: str, at: Callable[[float], float]) -> Lanes:
         state, end_s = self._state, self._summary.end_s
-        lives = {node: united(state.presence.spans(node, *_RUNNING)) for node in nodes}
+        lives = {node: united(state.presence.lives(node)) for node in nodes}
         return Lanes(
             x=x,
             end=at(end_s),
             lives={
-                node: [(at(max(0, from_s)), at(min(to_s, end_s))) for from_s, to_s in spans]
+                node: [(at(from_s), at(to_s)) for from_s, to_s in spans]
                 for node, spans in lives.items()
             },
             faults=[
