@@ -100,10 +100,10 @@ class Presence:
         return [(from_s, to_s) for (from_s, state), to_s in spans if state in states]
 
     def lives(self, node: str) -> list[Span]:
-        """Returns when a node's process was there, up to the latest record."""
+        """Returns when a node's process was there, up to its latest sign of life."""
         spans = self.spans(node, *{*STATES} - ENDED - {"unknown"})
-        is_known = node in self.logged or node in self.accounts
-        return [(max(0.0, a), min(b, self.now_s)) for a, b in spans if is_known]
+        seen_s = self.now_s if node in self.accounts else self._nodes[node].seen_s
+        return [(max(0.0, a), min(b, seen_s)) for a, b in spans if a <= seen_s]
 
     @property
     def gone(self) -> set[str]:

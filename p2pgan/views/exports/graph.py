@@ -71,7 +71,9 @@ def graph_of(log: Log, format: str) -> Overlay:
             row.pop("latency_ms", None)
     if format == "gexf":
         ways = story.ways()
-        nodes = {node: totals | story.node_times(node, state.presence) for node, totals in nodes.items()}
+        nodes = {
+            node: totals | story.node_times(node, state.presence) for node, totals in nodes.items()
+        }
         rows = [row | {"spells": ways[pair]} for row in rows if (pair := _ends(row)) in ways]
     if format == "dot":
         most = max((row["weight"] for row in rows), default=0) or 1
@@ -153,7 +155,9 @@ class _Story:
             del fields["node"]
             fields |= {"rounds": node.rounds, "iterations": node.iterations} if node.rounds else {}
             if scores := state.history.latest.current.get(row.node):
-                own = trained.get(row.node, scores) if scores.after else scores  # before a last step
+                own = (
+                    trained.get(row.node, scores) if scores.after else scores
+                )  # before a last step
                 fields |= {"fid": own.fid, "ms": own.ms}
             totals[row.node] = {
                 k: v for k, v in worded(fields, self._scorer).items() if v is not None
