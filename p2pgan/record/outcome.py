@@ -87,7 +87,7 @@ class NodeFacts:
         self.iterations, self.used_s = 0, 0.0
         self.earlier: list[Problem] = []
         """What it reported when it finished, unless it has trained since."""
-        self.starts = self.stops = 0
+        self._has_started = self._was_down = False
         self.is_extended = False
         """Whether it has trained again after it had finished."""
         self._late: list[object] | None = None
@@ -100,18 +100,21 @@ class NodeFacts:
 
     def outlasted(self, finished: set[str]) -> set[str]:
         """Returns those of the `finished` nodes that it has missed only because it was down."""
-        return finished if self.starts > max(1, self.stops) else finished & self.absences.unreturned
+        return finished if self._was_down else finished & self.absences.unreturned
 
     def add(self, body: object) -> None:
         match body:
             case schema.NodeStarted():
-                self.starts += 1
+                self._was_down |= self._has_started and self.stop is None
+                self._has_started = True
                 if self.stop and self.stop.reason == "finished":
                     self.earlier += self.stop.problems or ()
                     self._late = self._late or []
                 self.stop = self.stored = None
             case schema.NodeStopped():
-                self.stop, self.iterations, self.stops = body, body.iterations, self.stops + 1
+                self.stop, self.iterations = body, body.iterations
+            case schema.StateChanged():
+                self._was_down |= bool(body.slept_s) or body.state == "paused"
             case RunOutcome():
                 self.stored = body
             case schema.RoundFinished():
@@ -324,6 +327,9 @@ def _problems(
     if COORDINATOR in nodes:  # its own log says how it has ended
         reported = [problem for problem in reported if problem.code != "unconfirmed"]
     reported += _told_by_others(nodes, finished, reported)
+    if any(problem.code == "left_early" for problem in reported):
+        stayed = finished & _accompanied(nodes[node] for node in finished)
+        reported = [p for p in reported if p.code != "left_early" or not stayed >= {*p.nodes}]
     yield from _without_consequences(reported)
     if facts.is_interrupted:
         return
@@ -333,6 +339,14 @@ def _problems(
     is_timed = figure_in(facts.settings, "minutes")
     if is_timed and not (_was_stopped(facts) or any(map(_holds_training, nodes.values()))):
         yield Problem(code="untrained")
+
+
+def _accompanied(witnesses: Iterable[NodeFacts]) -> set[str]:
+    """Returns the nodes that some neighbor has trained with to the end. Others were only behind."""
+    found = set[str]()
+    for one in witnesses:
+        found |= one.heard - {node for problem in one.absences.problems() for node in problem.nodes}
+    return found
 
 
 def _told_by_others(

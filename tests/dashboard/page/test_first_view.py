@@ -38,7 +38,9 @@ def test_the_first_view_follows_a_run(show, run):
         strip, curves = page.get_by_test_id("strip"), page.get_by_test_id("curves")
         expect(strip).to_contain_text("Too early to say")
         play(2, 50)
-        expect(strip).to_contain_text("It is learningFID 400 → 100 on 5 samples · real images score 9")
+        expect(strip).to_contain_text(
+            "It is learningFID 400 → 100 on 5 samples · real images score 9"
+        )
         expect(page.get_by_test_id("film").locator(".frames figcaption")).to_have_text(["10", "20"])
 
         chart = curves.locator(".chart").first
