@@ -4,7 +4,7 @@
 """
 
 import time
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -33,6 +33,8 @@ from p2pgan.types import COORDINATOR
 ITERATIONS_MIN: Final = 200
 """A shorter run cannot have learned images by heart, unless it has started from another."""
 
+
+_TOLD: Final = "has found that it leaks"
 
 CHECK_S: Final = 300.0
 """For how long a coordinator waits for its workers' checks."""
@@ -84,7 +86,10 @@ def findings_in(checkpoint: Path) -> list[Verdict]:
     verdicts = verdicts_on(checkpoint)
     if not any(one.outcome == "leak" for one in verdicts):
         return []
-    return release.open_findings(verdicts, fingerprint_of(load(checkpoint, None).generator))
+    generator = ""
+    with suppress(CheckpointError):  # without a generator, no check can have passed the file
+        generator = fingerprint_of(load(checkpoint, None).generator)
+    return release.open_findings(verdicts, generator)
 
 
 def _home_of(checkpoint: Path) -> RunDirectory:
@@ -145,10 +150,38 @@ def inherit(config: RunConfig, directory: RunDirectory) -> None:
         release.store(directory, dated(finding))
 
 
-def start_file(checkpoint: Path) -> StartFile:
-    """Reads a checkpoint that a daemon starts from, with all findings in it."""
-    file, found = StartFile.read(checkpoint), _as_fields(findings_in(checkpoint))
-    return replace(file, networks=replace(file.networks, findings=found))
+def start_file(checkpoint: Path, site: str) -> StartFile:
+    """Reads a checkpoint that a daemon starts from, with its findings.
+
+    Only the daemon's `site` can clear those that were made in images, so they get its name.
+    """
+    file, own = StartFile.read(checkpoint), (site,) * bool(site)
+    found = (
+        msgspec.structs.replace(one, sites=own or one.sites) if one.images else one
+        for one in findings_in(checkpoint)
+    )
+    return replace(file, networks=replace(file.networks, findings=_as_fields(found)))
+
+
+def keep(directory: RunDirectory, found: Iterable[Verdict]) -> None:
+    """Stores the open findings that lie elsewhere with the run, whose pictures follow only that."""
+    with suppress(RecordError):  # they stay where they are
+        for finding in {*found} - {*release.stored(directory)}:
+            if finding.check != "search":
+                release.store(directory, finding)
+
+
+def forget_images(directory: RunDirectory, digests: Collection[str], node: str) -> None:
+    """Erases the digests of a withdrawing site's images. An open finding stays, under its name."""
+    checkpoints = [path for path in directory.path.glob("nodes/*/[!.]*.safetensors") if about_of(path)]
+    standing = {one for path in checkpoints for one in findings_in(path) if one.time_s}
+    for verdict in (one for one in release.stored(directory) if {*one.images} & {*digests}):
+        if verdict in standing:
+            told = msgspec.structs.replace(verdict, images=(), sites=(node,), text=_TOLD)
+            release.store(directory, told)
+        release.file_of(directory, verdict).unlink()
+    for path in (path for path in checkpoints if _in_header(about_of(path), path)):
+        mark(path, ())
 
 
 def dated(verdict: Verdict) -> Verdict:
@@ -170,7 +203,7 @@ def record(directory: RunDirectory, verdict: Verdict) -> None:
 def record_told(directory: RunDirectory, node: str, told: SiteChecked) -> None:
     """Stores another site's verdict on the generator that `node` has saved."""
     generator = fingerprint_of(load(directory.checkpoint(node), None).generator)
-    text = "has found that it leaks" * (told.outcome == "leak")
+    text = _TOLD * (told.outcome == "leak")
     verdict = Verdict(
         outcome=told.outcome, check="attacks", generator=generator, sites=(told.site,), text=text
     )

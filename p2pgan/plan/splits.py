@@ -83,6 +83,13 @@ def stored_splits(directory: RunDirectory) -> list[Split]:
     return [Split(frozenset(site.tests), site.training) for path in paths for site in _sites(path)]
 
 
+def training_digests(directory: RunDirectory, node: str) -> set[str]:
+    """Returns the digest of a site's training images, if the run has recorded one."""
+    own = _sites(directory.checkpoint(node).parent / NAME)
+    shared = (site for site in _sites(directory.path / NAME) if site.node == node)
+    return {site.training for site in (*own, *shared)}
+
+
 def forget_split(directory: RunDirectory, node: str) -> None:
     """Erases the digests of a site's images from a run's folder.
 

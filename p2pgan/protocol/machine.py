@@ -81,6 +81,9 @@ class Machine(Hooks, ABC):
 
     TRANSITIONS: ClassVar[Mapping[Phase, Mapping[Cause, Phase]]]
 
+    CHECKS_LAST: ClassVar = False
+    """Whether the sites check the generator while they leave, and not before a vote."""
+
     __slots__ = ("_attachment", "_awaiting", "_common", "_core", "_exchanges", "_failure", "_hint",
                  "_is_degraded", "_iterations", "_logged_state", "_lonely_rounds", "_malformed",
                  "_neighborhood", "_reason", "_round", "_saves", "_seen_clock", "_started_s",
@@ -361,11 +364,10 @@ class Machine(Hooks, ABC):
                 self._awaiting.add(peer)
         if self._attachment is not None:
             self._attachment.leave()
-        self._set_timer(DRAIN_TIMER, self._drain_s())
+        settings = self._core.settings
+        checks_s = settings.check_s * (self._reason == "finished" and self.CHECKS_LAST)
+        self._set_timer(DRAIN_TIMER, settings.drain_s + checks_s)
         self._close_if_drained()
-
-    def _drain_s(self) -> float:
-        return self._core.settings.drain_s
 
     def _close_if_drained(self) -> None:
         if self.phase is Phase.LEAVING and not self._awaiting and not self._exchanges.outstanding:

@@ -874,6 +874,8 @@ class LeaveAck(_Message, frozen=True, kw_only=True, tag="leave_ack"):
 
     verdict: CheckOutcome | None = None
     """From a worker, the outcome of its check at the end of the run."""
+    leaks: Annotated[tuple[Name, ...], msgspec.Meta(max_length=MAX_LEAKS)] = ()
+    """From a coordinator, some workers whose check has found a leak."""
 
 
 News = Trained | Waits | Votes

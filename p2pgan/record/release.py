@@ -10,6 +10,7 @@ Each verdict is a file in the run's folder `verdicts`, so daemons that share a r
 import hashlib
 import math
 from collections.abc import Collection, Sequence
+from pathlib import Path
 from typing import Final, Literal, get_args
 
 import msgspec
@@ -20,6 +21,7 @@ from p2pgan.files import write_atomic
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import CheckOutcome
 from p2pgan.text.reading import read_json
+from p2pgan.text.wording import names_text
 
 FOLDER: Final = "verdicts"
 
@@ -47,6 +49,14 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Whether it concerns only networks that `personalise` has fine-tuned."""
     time_s: float = 0.0
 
+    @property
+    def is_told(self) -> bool:
+        """Whether it is another site's word, and no check of this machine."""
+        return self.check == "attacks" and bool(self.sites) and not self.images
+
+    def __str__(self) -> str:
+        return f"{names_text(self.sites)} {self.text}" if self.is_told else self.text
+
     def reaches(self, check: Check) -> bool:
         """Returns whether its check was at least as thorough as this one."""
         return get_args(Check).index(self.check) >= get_args(Check).index(check)
@@ -58,21 +68,26 @@ def store(directory: RunDirectory, verdict: Verdict) -> None:
     Raises:
         RecordError: if it cannot be written.
     """
-    subject = msgspec.json.encode(msgspec.structs.replace(verdict, time_s=0.0))
-    path = directory.path / FOLDER / f"{hashlib.sha256(subject).hexdigest()[:16]}.json"
+    path = file_of(directory, verdict)
     try:
         if verdict.outcome == "leak" and not verdict.is_personal:
             for picture in directory.pictures.glob("samples*"):
                 picture.unlink()
         path.parent.mkdir(exist_ok=True)
         write_atomic(path, msgspec.json.encode(verdict), RecordError)
-    except (OSError, RecordError) as error:
+    except OSError, RecordError:
         raise RecordError(
             message=f"cannot store the verdict `{verdict.outcome}` with the run, so later commands "
-            f"would not know it ({error})",
+            "would not know it",
             at=str(path.parent),
             hint="make room or allow writing there, and repeat this command",
         ) from None
+
+
+def file_of(directory: RunDirectory, verdict: Verdict) -> Path:
+    """Returns where a verdict lies. A repeated one replaces the earlier."""
+    subject = msgspec.json.encode(msgspec.structs.replace(verdict, time_s=0.0))
+    return directory.path / FOLDER / f"{hashlib.sha256(subject).hexdigest()[:16]}.json"
 
 
 def stored(directory: RunDirectory) -> list[Verdict]:
@@ -93,11 +108,15 @@ def open_findings(verdicts: Sequence[Verdict], generator: str) -> list[Verdict]:
 
 
 def _is_cleared(finding: Verdict, verdicts: Collection[Verdict]) -> bool:
+    # Another site's pass may be from before it has found the leak, whichever generator it is for.
     passes = [
         one
         for one in verdicts
         if one.reaches(finding.check)
-        and (one.generator != finding.generator or one.time_s > finding.time_s)
+        and (
+            one.time_s > finding.time_s
+            or (one.generator != finding.generator and not finding.is_told)
+        )
         and (one.outcome == "no leak found" or finding.check != "audit")
     ]
     if finding.images:

@@ -125,7 +125,8 @@ def record_search(
     """Stores what `nearing` has `found`. A search of a few generators clears no finding."""
     if found:
         verdict = msgspec.structs.replace(findings.of_own_images(directory), text=found[0].text)
-        verdict = msgspec.structs.replace(verdict, images=findings.digests_of(plan.dataset))
+        images = findings.digests_of(plan.dataset)
+        verdict = msgspec.structs.replace(verdict, images=images, iterations=iterations)
     else:
         verdict = Verdict(outcome="no leak found", check="search", iterations=iterations)
     release.store(directory, findings.dated(verdict))
@@ -280,13 +281,13 @@ def _searched(
     try:
         if findings.has_verdicts(plan.config):
             record_search(plan, directory, found, iterations)
-        stored = release.stored(directory)
+        left = findings.findings_in(directory.checkpoint(next(iter(fingerprints))))
     except RecordError as error:
         return [*found, Problem(code="failed", text=str(error))] if found else []
-    if not found and any(one.outcome == "leak" and not one.generator for one in stored):
+    findings.keep(directory, left)
+    if not found and any(not one.generator for one in left):
         text = "this run continues weights that may leak their training images"
-        left = (findings.findings_in(directory.checkpoint(node)) for node in fingerprints)
-        return [Problem(code="nears_images", text=text)] if any(left) else []
+        return [Problem(code="nears_images", text=text)]
     return found
 
 

@@ -57,7 +57,7 @@ def personalise(
         rates = dict.fromkeys(("learning_rate_g", "learning_rate_d"))
         train = msgspec.structs.replace(train, learning_rate=rate, **rates)
     prepared = run.prepared(data_dir, run.config.score, data, trains=True)
-    personal, rows, suspicions = {}, {}, []
+    personal, rows, verdicts = {}, {}, []
     for node in nodes:
         source = COORDINATOR if run.saved_nodes == [COORDINATOR] else node
         shared, whole = run.checkpoint(source), prepared(node)
@@ -82,7 +82,7 @@ def personalise(
         )
         if not is_public(config) and may_near(tuning, iterations):
             images = findings.digests_of(whole.dataset)
-            suspicions += [
+            verdicts += [
                 Verdict(
                     outcome="leak", check="search", images=images, text=one.text, is_personal=True
                 )
@@ -98,8 +98,12 @@ def personalise(
             }
             for whose, judge in judges.items()
         }
-    for suspicion in suspicions:
-        findings.record(run.directory, suspicion)
+    if findings.has_verdicts(run.config):
+        until = max(networks.iterations for networks in personal.values())
+        passed = Verdict(outcome="no leak found", check="search", iterations=until, is_personal=True)
+        verdicts.append(passed)
+    for verdict in verdicts:
+        findings.record(run.directory, verdict)
     for node, networks in personal.items():
         if data is not None:
             remember(run.directory.path, digest_of(networks.generator), data)

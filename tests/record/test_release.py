@@ -43,6 +43,7 @@ def test_only_a_check_that_is_as_thorough_clears_a_finding(found_by, checked_by)
         ({"generator": "new"}, [{}], True),
         ({"images": (), "sites": ("b",)}, [{}], False),
         ({"images": (), "sites": ("b",)}, [{"images": (), "sites": ("b",)}], True),
+        ({"images": (), "sites": ("a",), "time_s": 3.0}, [{"images": ()}], False),
         ({"images": (), "sites": ()}, [{}], False),
         ({}, [{"outcome": "inconclusive"}], True),
         ({"check": "audit"}, [{"check": "audit", "outcome": "inconclusive"}], False),

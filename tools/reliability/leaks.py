@@ -126,6 +126,7 @@ class Chain:
             yield f"sample {kept}", lambda kept=kept: self._sampled(kept)
             yield f"export {kept}", lambda kept=kept: self._exported(kept)
             yield f"generator {kept}", lambda kept=kept: self._generated(kept)
+        yield "audit", lambda: self._shown("audit", "audit.html")
         yield "report", lambda: self._shown("logs report", "report.html")
         yield "tensorboard", lambda: self._shown("logs export --format tensorboard", "board")
 

@@ -267,7 +267,7 @@ class AgreedStart:
         if edition and edition.history.editions and not self.continues:
             message = "this edition of the group file begins a new generator"
             raise ConfigError(message=message, at="--from", hint="leave `--from` out")
-        named = start_file(path)
+        named = start_file(path, edition.node if edition else "")
         self.choice = hashlib.sha256(os.fsencode(f"{named.fingerprint} {path}")).hexdigest()
         is_repeated = edition is not None and edition.has_begun_from(self.choice, path)
         if edition and is_repeated:
@@ -306,7 +306,7 @@ class AgreedStart:
         outcome = stored_outcome(run.directory, node)
         if outcome and _UNUSABLE & {problem.code for problem in outcome.problems}:
             return
-        file = start_file(path).after(earlier_iterations(run.directory, config))
+        file = start_file(path, node).after(earlier_iterations(run.directory, config))
         # A worker's checkpoint holds its own update instead of the result.
         has_ended = bool(file.header.outcome or file.networks.withdrawn_slots)
         is_whole = is_result(outcome) and has_ended and not is_worker

@@ -73,7 +73,7 @@ def _words(verdict: Verdict | None, *, is_private: bool) -> str:
         )
     by = "its audit" if verdict.check == "audit" else "its check"
     if verdict.outcome == "leak":
-        return f"a leak: {verdict.text}" if verdict.images else f"a leak: it {verdict.text}"
+        return f"a leak: {verdict}"
     if verdict.outcome == "inconclusive":
         return f"{by} has found no leak, but was too weak to tell"
     return f"{by} has found no leak"

@@ -111,6 +111,9 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         of_weights.append(_of_discriminator(evaluation, node))
     outcome = min([worst, *of_weights], key=_severity)["outcome"]
     stored = _store(run, node, subject, outcome, doubt)
+    # A pass against these images says nothing of those in which a leak was found.
+    standing = findings.findings_in(run.file(node)) if outcome != "leak" else []
+    outcome = "leak" if standing else outcome
     verdict = {
         "outcome": outcome,
         "verdict": VERDICTS[outcome],
@@ -145,6 +148,7 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "site_privacy": msgspec.to_builtins(here),
     }
     document["answers"] = answers(document)
+    document["answers"]["reasons"] += [f"A finding is still open: {one}." for one in standing[:1]]
     if not shows_real:  # a generator that copies would show real images in its samples
         pictures = {} if outcome == "leak" else {_GENERATED: pictures[_GENERATED]}
     sheets = {title: _sheet(images, run.config.site.aspect) for title, images in pictures.items()}

@@ -14,7 +14,7 @@ from typing import Literal
 import msgspec
 import numpy as np
 
-from p2pgan.data.datasets import OWN, Dataset, is_public
+from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.errors import CheckpointError, ConfigError, DataError, RecordError
 from p2pgan.gan.sampler import Sampler
 from p2pgan.images.audit.audited_sites import Site, audited_sites
@@ -32,7 +32,6 @@ from p2pgan.results.run_evaluation import Evaluation, sites_in, warn_if_changed
 from p2pgan.results.saved import Run
 from p2pgan.text.escaping import printable
 from p2pgan.text.notes import unheard
-from p2pgan.text.wording import names_text
 
 
 class RealImages:
@@ -100,7 +99,8 @@ def admitted(
         is_attacked = check == "attacks" or any(one.check == "attacks" for one in suspicions)
         check = "attacks" if is_attacked else "copies"
     made = []
-    for images, is_personal in _images(run, nodes, real or RealImages()) if check else ():
+    sets = _images(run, nodes, real or RealImages(), is_suspected=bool(suspicions))
+    for images, is_personal in sets if check else ():
         if (copies := images.compared(run, nodes)) is None:
             continue
         made.append(copies)
@@ -109,7 +109,8 @@ def admitted(
             known[node].append(
                 _kept(run, msgspec.structs.replace(verdict, is_personal=is_personal))
             )
-    if (left := [*_open(run, known)]) and not accept_leak:
+    findings.keep(run.directory, left := [*_open(run, known)])
+    if left and not accept_leak:
         raise _refusal(run, max(left, key=attrgetter("time_s")))
     return made
 
@@ -119,13 +120,16 @@ def _open(run: Run, known: dict[str, list[Verdict]]) -> Iterator[Verdict]:
         yield from release.open_findings(verdicts, _generator(run, node))
 
 
-def _images(run: Run, nodes: list[str], real: RealImages) -> Iterator[tuple[RealImages, bool]]:
+def _images(
+    run: Run, nodes: list[str], real: RealImages, *, is_suspected: bool
+) -> Iterator[tuple[RealImages, bool]]:
     """Yields the images to compare with, and whether a finding in them is only `personal`."""
     is_personal = run.kept == "personal"
     if not run.is_single:
         tuned = (tuning_images(run, node) for node in nodes if is_personal)
         yield from ((RealImages(place), True) for place in dict.fromkeys(tuned) if place)
-        if not (run.config.privacy.is_on or (is_public(run.config) and real.data is None)):
+        is_asked = real.data is not None and (is_suspected or not run.config.privacy.is_on)
+        if is_asked or findings.has_verdicts(run.config):
             yield real, is_personal
 
 
@@ -165,9 +169,8 @@ def _kept(run: Run, verdict: Verdict) -> Verdict:
 
 
 def _refusal(run: Run, finding: Verdict) -> ConfigError:
-    text, hint = finding.text, "train on more images or for less long"
-    if not finding.images and finding.sites:
-        text = f"{names_text(finding.sites)} {text}"
+    text, hint = str(finding), "train on more images or for less long"
+    if finding.is_told:
         hint = "only that site can clear it, after further training or by its `p2pgan audit`"
     elif finding.generator not in (_generator(run, node) for node in run.saved_nodes):
         text = f"it comes from weights that may copy training images ({text})"

@@ -50,8 +50,9 @@ def signed(run: Run, node: str, verdict: Verdict) -> bytes:
     except P2PGanError as error:
         run.say(f"warning: the verdict is not signed for the other sites: {error}")
         return b""
-    edition = code_of(run.overlay)
-    statement = _Statement(node, edition, verdict.generator, verdict.outcome, verdict.time_s)
+    standing = findings.findings_in(run.file(node))
+    outcome = "leak" if any(one.images or node in one.sites for one in standing) else verdict.outcome
+    statement = _Statement(node, code_of(run.overlay), verdict.generator, outcome, verdict.time_s)
     file = _File(statement, signature_of(msgspec.json.encode(statement), secret))
     return msgspec.json.format(msgspec.json.encode(file)) + b"\n"
 
@@ -89,5 +90,5 @@ def _verified(run: Run, path: Path) -> Verdict:
         generator=generator,
         sites=(site,),
         text="has found by an audit that it leaks" * is_leak,
-        time_s=time_s,
+        time_s=0.0 if is_leak else time_s,  # a finding counts from now, whatever the site's clock
     )

@@ -18,7 +18,8 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.group_file import history_of
 from p2pgan.plan.slots import size_table_of
-from p2pgan.plan.splits import forget_split
+from p2pgan.plan.findings import forget_images
+from p2pgan.plan.splits import forget_split, training_digests
 from p2pgan.record.rundir import RunDirectory, earlier_runs, note_withdrawal, withdrawn
 from p2pgan.record.writer import exclusive
 from p2pgan.results.export import has_samples, is_audit
@@ -194,6 +195,7 @@ class Withdrawal:
             for folder in directory.path.glob("nodes/*/"):
                 locks.enter_context(node_lock(directory, folder.name))
             note_withdrawal(directory, self.node, is_finished=False)
+            forget_images(directory, training_digests(directory, self.node), self.node)
             self.erasure.carry_out()
             forget_split(directory, self.node)
             note_withdrawal(directory, self.node, is_finished=True)
@@ -216,7 +218,7 @@ class Withdrawal:
         if outputs := erasure.outputs():
             yield f"{count_text(len(outputs), 'file')} of exports, samples and audits here"
         yield "any damaged checkpoint, and the weights that the run began with"
-        yield "the record of which images the site has held out"
+        yield "the record of which images the site has held out, and the checks against its images"
         yield "the state for resuming, so only a new run with `--from` can train further"
 
     def remaining(self) -> Iterator[str]:

@@ -31,7 +31,7 @@ from p2pgan.protocol.coordinator.settings import CoordinatorSettings
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
-from p2pgan.protocol.messages import Chunk, Done, Elapsed, Leave, LeaveAck, Member
+from p2pgan.protocol.messages import MAX_LEAKS, Chunk, Done, Elapsed, Leave, LeaveAck, Member
 from p2pgan.protocol.phases import Cause, Phase
 from p2pgan.protocol.statistics import ScoreStatistics
 from p2pgan.protocol.stopping import Patience, TimeLimit
@@ -138,8 +138,11 @@ class CoordinatorMachine(Machine):
     the configured totals; only unanswered requests are waited for, and none during shutdown.
     """
 
+    CHECKS_LAST = True
+
     __slots__ = ("_absences", "_alone", "_asked_at_s", "_closes_s", "_contributions", "_deadline",
-                 "_debtors", "_is_gathered", "_is_overdue", "_is_watching", "_laggards", "_limit",
+                 "_debtors", "_is_gathered", "_is_overdue", "_is_watching", "_laggards", "_leaks",
+                 "_limit",
                  "_moves_due", "_patience", "_register", "_requests", "_round_at_s",
                  "_scored_parts", "_settings", "_silent", "_updates", "_work")  # fmt: skip
 
@@ -166,6 +169,7 @@ class CoordinatorMachine(Machine):
         self._moves_due = False
         """Whether discriminators are about to move; FL-GAN has none."""
         self._limit = TimeLimit(settings.limit_s)
+        self._leaks: list[str] = []
         self._scored_parts = 0
         """The parts of the time limit that had passed at the last scoring."""
         self._laggards: frozenset[str] = frozenset()
@@ -604,14 +608,20 @@ class CoordinatorMachine(Machine):
             for worker in self._neighborhood.ready():
                 self._say_done(worker)
 
-    def _drain_s(self) -> float:
-        return super()._drain_s() + self._settings.check_s * (self._reason == "finished")
-
     def _farewell(self, link: Link, message: Leave | LeaveAck) -> None:
         is_awaited = link.peer in self._awaiting and self._settings.check_s
         if is_awaited and isinstance(message, LeaveAck) and message.verdict:
             self._core.log(schema.SiteChecked(site=link.peer, outcome=message.verdict))
+            self._leaks += [link.peer] * (message.verdict == "leak")
         super()._farewell(link, message)
+
+    def _close(self, cause: Cause) -> None:
+        """Tells the workers, who wait for that, which of them have found a leak."""
+        if self._settings.check_s and self._reason == "finished":
+            answer = LeaveAck(clock=self._core.tick(), leaks=tuple(self._leaks[:MAX_LEAKS]))
+            for link in self._neighborhood.links.values():
+                self._neighborhood.say(link, answer)
+        super()._close(cause)
 
     def _say_done(self, worker: str) -> None:
         self._core.emit(do.Send(peer=worker, message=Done(clock=self._core.tick())))

@@ -12,12 +12,12 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.settings import WorkerSettings
 from p2pgan.protocol.links.charter import closed
-from p2pgan.protocol.links.handshake import Link
+from p2pgan.protocol.links.handshake import Link, Outward
 from p2pgan.protocol.machine import Machine
-from p2pgan.protocol.messages import Chunk, Done, Elapsed, Member, Message, Refuse
+from p2pgan.protocol.messages import Chunk, Done, Elapsed, Leave, LeaveAck, Member, Message, Refuse
 from p2pgan.protocol.phases import Cause, Phase
 from p2pgan.protocol.stopping import TimeLimit
-from p2pgan.record.schema import Problem
+from p2pgan.record.schema import Problem, SiteChecked
 
 ALONE_TIMER: Final = "alone"
 
@@ -27,6 +27,8 @@ HOPELESS: Final = ("protocol", "run", "images", "classes", "architecture", "scor
 
 class WorkerMachine(Machine):
     """The base state machine of a worker, a node that acts only on its coordinator's requests."""
+
+    CHECKS_LAST = True
 
     __slots__ = ("_address", "_alone", "_boot", "_coordinator", "_is_unsure", "_limit", "_settings")
 
@@ -162,8 +164,19 @@ class WorkerMachine(Machine):
             self._core.log(verdict)
         if self._settings.check_s and self._has_last_generator():
             outcome = next((one.outcome for one in self._saves.verdicts), None)
-            self._neighborhood.say_leave_ack(self._coordinator, outcome)
+            answer = LeaveAck(clock=self._core.tick(), verdict=outcome)
+            self._neighborhood.say(self._coordinator, answer)
+            if self._coordinator.outward is Outward.READY:
+                self._awaiting.add(self._coordinator.peer)  # it tells the others' leaks
         super()._leave(cause)
+
+    def _farewell(self, link: Link, message: Leave | LeaveAck) -> None:
+        if isinstance(message, LeaveAck) and link.peer in self._awaiting and self._saves.verdicts:
+            for site in (
+                {*message.leaks} - {self._core.us.node} if self._is_coordinator(link) else ()
+            ):
+                self._core.log(SiteChecked(site=site, outcome="leak"))
+        super()._farewell(link, message)
 
     def used_s(self, now: float) -> float:
         return self._limit.used_s(now)

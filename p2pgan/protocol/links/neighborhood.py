@@ -457,9 +457,9 @@ class Neighborhood:
         """Tells a neighbor that this node is about to stop. Returns `False` if not connected."""
         return self.say(link, Leave(clock=self._core.tick()))
 
-    def say_leave_ack(self, link: Link, verdict: schema.CheckOutcome | None = None) -> None:
+    def say_leave_ack(self, link: Link) -> None:
         """Tells a leaving neighbor that this node will send it nothing more."""
-        self.say(link, LeaveAck(clock=self._core.tick(), verdict=verdict))
+        self.say(link, LeaveAck(clock=self._core.tick()))
 
     def say(self, link: Link, message: Message) -> bool:
         """Sends a message to a peer, and returns whether there was a connection to send it on.

@@ -4,7 +4,7 @@ import pytest
 
 from tools.reliability import leaks
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("rough_audits")]
 
 
 @pytest.fixture(scope="module")

@@ -103,6 +103,10 @@ def test_a_later_audit_reaches_the_others_by_a_signed_file(monkeypatch):
     page, keys = Path("group.html").read_text(), json.loads(done("verdicts run-east --json"))
     assert "Do not release" in page
     assert all(site["key"] in Path("sites.txt").read_text() for site in keys["sites"])
+    with monkeypatch.context() as patch:  # an audit that cannot tell clears nothing
+        patch.setattr("p2pgan.images.audit.report.CONTROLS_MIN", 1000)
+        assert "still open" in done("audit run-north --force")
+    assert "north: a leak" in done("verdicts run-east audit.verdict")
     done("overlay new group.json --remove north --out group.json")
     train(SITES[1:])
     assert "`north`" in refusal("sample run-south --out made")
@@ -117,6 +121,7 @@ def test_a_coordinators_export_rests_on_its_workers_checks(copied):
     group(places, "--hub --set algorithm=fl-gan --set model=mlp-digits")
     train(nodes, copied)
     if copied:
-        assert "`south`" in refusal("export run-coordinator --out made.safetensors")
+        for node in ("coordinator", "north"):
+            assert "`south`" in refusal(f"export run-{node} --out made.safetensors")
     else:
         assert checks("coordinator")["passed"] == 2

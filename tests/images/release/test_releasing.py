@@ -46,7 +46,7 @@ def stored(tmp_path_factory, pretrained):
 @pytest.fixture(autouse=True)
 def _run(stored, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    shutil.copytree(stored / "secret_run", "run")
+    shutil.copytree(stored / "secret_run", "run", ignore=shutil.ignore_patterns("verdicts"))
 
 
 @pytest.fixture
@@ -287,3 +287,19 @@ def test_an_export_does_not_keep_a_site_in_the_slot_of_its_name(monkeypatch):
     assert after.sum(1).equal(before.sum(1))
     assert not (after * before).any()
     assert digest_of(vector)[:8] not in Path("made.json").read_text()
+
+
+def test_fine_tuning_does_not_make_a_searched_run_suspect(monkeypatch):
+    monkeypatch.setattr(findings, "ITERATIONS_MIN", 1)
+    done("personalise run --iterations 1")
+    assert not findings.findings_in(Path("run/nodes/0/personal.safetensors"))
+
+
+def test_a_withdrawal_erases_the_digest_of_the_images_and_keeps_an_open_finding():
+    directory, path = RunDirectory(Path("run")), Path("run/nodes/0/checkpoint.safetensors")
+    findings.record(directory, finding := findings.of_own_images(directory))
+    (digest,) = finding.images
+    findings.forget_images(directory, [digest], "0")
+    holding = [one.name for one, content in files_in("run").items() if digest.encode() in content]
+    assert holding == ["split.json"]
+    assert [one.sites for one in findings.findings_in(path)] == [("0",)]
