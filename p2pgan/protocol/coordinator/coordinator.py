@@ -615,6 +615,10 @@ class CoordinatorMachine(Machine):
             self._leaks += [link.peer] * (message.verdict == "leak")
         super()._farewell(link, message)
 
+    def _answer_leave(self, link: Link) -> None:
+        if not (self._settings.check_s and self._reason == "finished"):
+            super()._answer_leave(link)
+
     def _close(self, cause: Cause) -> None:
         """Tells the workers, who wait for that, which of them have found a leak."""
         if self._settings.check_s and self._reason == "finished":

@@ -30,7 +30,8 @@ class WorkerMachine(Machine):
 
     CHECKS_LAST = True
 
-    __slots__ = ("_address", "_alone", "_boot", "_coordinator", "_is_unsure", "_limit", "_settings")
+    __slots__ = ("_address", "_alone", "_awaits_leaks", "_boot", "_coordinator", "_is_unsure",
+                 "_limit", "_settings")  # fmt: skip
 
     def __init__(self, settings: WorkerSettings) -> None:
         super().__init__(settings, self)
@@ -40,6 +41,8 @@ class WorkerMachine(Machine):
         """The coordinator's last known boot."""
         self._alone = False
         """Whether the timer for an unreachable coordinator is running."""
+        self._awaits_leaks = False
+        """Whether it stays until the coordinator has told what the other workers have found."""
         self._is_unsure = False
         """Whether it has ended by its own clock, without the coordinator's word."""
         self._limit = TimeLimit(settings.limit_s)
@@ -166,15 +169,17 @@ class WorkerMachine(Machine):
             outcome = next((one.outcome for one in self._saves.verdicts), None)
             answer = LeaveAck(clock=self._core.tick(), verdict=outcome)
             self._neighborhood.say(self._coordinator, answer)
-            if self._coordinator.outward is Outward.READY:
-                self._awaiting.add(self._coordinator.peer)  # it tells the others' leaks
+            self._awaits_leaks = bool(self._saves.verdicts)
         super()._leave(cause)
 
+    def _close_if_drained(self) -> None:
+        if not (self._awaits_leaks and self._coordinator.outward is Outward.READY):
+            super()._close_if_drained()
+
     def _farewell(self, link: Link, message: Leave | LeaveAck) -> None:
-        if isinstance(message, LeaveAck) and link.peer in self._awaiting and self._saves.verdicts:
-            for site in (
-                {*message.leaks} - {self._core.us.node} if self._is_coordinator(link) else ()
-            ):
+        if self._awaits_leaks and isinstance(message, LeaveAck) and self._is_coordinator(link):
+            self._awaits_leaks = False
+            for site in sorted({*message.leaks} - {self._core.us.node}):
                 self._core.log(SiteChecked(site=site, outcome="leak"))
         super()._farewell(link, message)
 
