@@ -359,8 +359,8 @@ class Machine(Hooks, ABC):
         self._let_go()
         self._exchanges.discard(self._exchanges.take(), "finished")
         for peer, link in self._neighborhood.links.items():
-            was_sent = self._neighborhood.say_leave(link)  # one that has left may still be draining
-            if was_sent and not link.left and link.outward is not Outward.DOWN:
+            # One that has left may still be draining, and would take a sudden end for a crash.
+            if self._neighborhood.say_leave(link) and link.outward is not Outward.DOWN:
                 self._awaiting.add(peer)
         if self._attachment is not None:
             self._attachment.leave()
