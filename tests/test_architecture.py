@@ -64,7 +64,7 @@ ONLY_IN = {
     "typer": ("cli/", "dashboard/"),
     "rich": ("cli/", "dashboard/", "api/progress.py", "api/grid_progress.py"),
     "networkx": ("overlay/",),
-    "safetensors": ("gan/",),
+    "safetensors": ("gan/", "mixing/own_messages.py"),
     "huggingface_hub": ("gan/scoring/hub.py",),
     "pydicom": ("images/reading/dicom.py",),
     "tifffile": ("images/reading/tiff.py",),
@@ -358,6 +358,7 @@ def families_are_apart(source):
 WAYS_OUT = {
     "_user_sampler": {"images/release/gate.py", "results/saved.py"},
     "sampler": {
+        "comparison/own_metric.py",
         *("images/release/gate.py", "images/release/checking.py", "images/audit/report.py"),
         *("results/saved.py", "results/run_evaluation.py", "comparison/training.py"),
     },
