@@ -360,7 +360,7 @@ class RunState:
         """Consumes the next batch of records, in log order."""
         self.count(records)
         others = [record for record in records if record.kind not in VECTORS]
-        has_doubts = self.presence.doubts or any(one.kind in _OF_PEERS for one in others)
+        has_doubts = self.presence.doubts or not _OF_PEERS.isdisjoint([r.kind for r in others])
         for record in records if has_doubts else others:
             self.follow(record)
 
@@ -383,9 +383,10 @@ class RunState:
     def follow(self, record: Record) -> None:
         """Notes what a counted record says of its node's progress, scores and health."""
         kind, node, body = record.kind, record.node, cast("Any", record.body)
-        self.history.add(record)
+        if kind != "traffic" or self.presence.doubts:
+            self.history.add(record)
         if kind == "round_finished":  # the frequent kinds skip the slow `match`
-            self.course.add(node, body, self.clock.since_s(record))
+            self.course.add(node, body, self.presence.now_s)
             self.is_ending = False
             self._rounds[node] = body
             self._round_s = (record.wall - self._round_ends.get(node, record.wall)).total_seconds()
