@@ -70,6 +70,8 @@ class Presence:
         """How often each node was started again, and how often it had died before."""
         self._nodes: defaultdict[str, _Node] = defaultdict(_Node)
         self._settled: dict[str, Change] = {}
+        self._broken: set[tuple[str, str]] = set()
+        """The links that have no connection, so that no rumor ends their loss."""
         self._running: set[str] = set()
         """The nodes whose processes are known to run."""
         self.now_s = 0.0
@@ -189,9 +191,16 @@ class Presence:
                 peer.missed_s = min(peer.missed_s, self.now_s)
                 if not (lost and lost[-1][1] == math.inf):
                     lost.append((self.now_s - (body.silent_s or 0.0), math.inf))
+                if body.reason == "disconnected":
+                    self._broken.add((node, body.peer))
                 self._doubt(body.peer, node)
             case schema.PeerJoined() | schema.PeerRecovered():
-                if lost := self.lost.get((node, body.peer), []):
+                if isinstance(body, schema.PeerJoined):
+                    self._broken.discard((node, body.peer))
+                if (lost := self.lost.get((node, body.peer))) and (
+                    node,
+                    body.peer,
+                ) not in self._broken:
                     lost[-1] = lost[-1][0], min(lost[-1][1], self.now_s)
                 if self._nodes[body.peer].own in ENDED:
                     self._hear(body.peer, "unknown")

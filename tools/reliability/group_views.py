@@ -61,7 +61,9 @@ def until(is_done: Callable[[], object], what: str) -> None:
 class Group:
     """Three sites in `folder`, each with its keys and its run."""
 
-    def __init__(self, stack: ExitStack, folder: Path, *, has_namespaces: bool) -> None:
+    def __init__(
+        self, stack: ExitStack, folder: Path, minutes: float, *, has_namespaces: bool
+    ) -> None:
         self._stack, self.folder = stack, folder
         self._space = f"p2pgan{os.getpid()}" if has_namespaces else ""
         hosts = self._network() if has_namespaces else [f"127.0.0.1:{_free_port()}" for _ in SITES]
@@ -73,7 +75,7 @@ class Group:
         lines = [line for text in said for line in text.splitlines() if " public-" in line]
         (folder / "sites.txt").write_text("\n".join(lines))
         quick = "--set dataset=digits --set score.times=1 --set score.samples=32"
-        self.run(f"overlay new --sites sites.txt --minutes 1 {quick} --out group.json")
+        self.run(f"overlay new --sites sites.txt --minutes {minutes} {quick} --out group.json")
         self.nodes: dict[str, subprocess.Popen[bytes]] = {}
 
     def _network(self) -> list[str]:
@@ -223,7 +225,7 @@ def mistakes(seed: int, folder: Path, *, has_namespaces: bool, has_browser: bool
     blow, victim = [*BLOWS][seed % (3 + has_namespaces)], rng.choice(SITES)
     print(f"seed {seed}: {blow} of `{victim}`", flush=True)
     with ExitStack() as stack:
-        group = Group(stack, folder, has_namespaces=has_namespaces)
+        group = Group(stack, folder, 3 if blow == "kill" else 1.5, has_namespaces=has_namespaces)
         strip = stack.enter_context(watching(folder / victim)) if has_browser else None
         group.nodes = {site: group.start(site) for site in SITES}
         until(lambda: all(map(group.has_trained, SITES)), "the sites do not train")
