@@ -172,7 +172,11 @@ def _slow_peers(run: Evidence) -> Iterator[Finding]:
     ):
         return
     paces, source = _paces(run)
-    compared = run.trainers if len(run.trainers) > 1 else {}
+    compared = {*run.trainers} if len(run.trainers) > 1 else set()
+    # A node that mostly waits for its partners makes few rounds on any machine.
+    compared |= {
+        name for name, one in run.trainers.items() if one.usual_s > _SLOW * one.usual_train_s
+    }
     if slow := {name: times for name, times in _slower(paces).items() if name not in compared}:
         factor = max(slow.values())
         how = f"{_are(slow)} {factor:.1f} times slower than the others"
