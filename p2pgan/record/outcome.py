@@ -189,8 +189,6 @@ class Facts:
 
     def add(self, record: Record) -> None:
         """Takes the next record of the run."""
-        if record.kind in ("vector_sent", "vector_mixed", "traffic"):  # most are of these kinds
-            return
         match body := record.body:
             case schema.FaultInjected():
                 self.hostile.update([record.node] * (body.fault == "attack"))

@@ -48,6 +48,8 @@ def _outcome_of(log: Log, history: RunHistory | None) -> RunOutcome | None:
         return None
     facts = _facts_of(log, history.settings)
     for record in skimmed(log):
+        if record.kind in ("vector_sent", "vector_mixed", "traffic"):  # frequent, and of no weight
+            continue
         if isinstance(record.body, RunOutcome) and not record.node:
             return msgspec.convert(record.to_dict(), RunOutcome)
         facts.add(record)
