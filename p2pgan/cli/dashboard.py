@@ -42,7 +42,7 @@ def mirror_of(members: Sequence[str], keys: Path | None, overlay: Path | None = 
 
     if not (members or overlay):
         raise ConfigError(message="give a member's address, or `--overlay`", at="ADDRESS")
-    group, ring = overlay and read(overlay), None
+    group, ring = read(overlay) if overlay else None, None
     keys = keys or (Path("keys") if group and group.public_keys else None)
     if keys is not None:
         owner = only_owner(keys)
@@ -52,7 +52,7 @@ def mirror_of(members: Sequence[str], keys: Path | None, overlay: Path | None = 
                 at=f"--keys {keys}",
                 hint=f"if it has none, run `p2pgan keys new watcher --out {shell_word(keys)}`",
             )
-        ring = Keyring(keys, owner, group and group.public_keys)
+        ring = Keyring(keys, owner, group.public_keys if group else None)
     return Mirror(members, ring, say, group)
 
 

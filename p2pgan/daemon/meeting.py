@@ -3,7 +3,7 @@
 import math
 import threading
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import Future, as_completed
 from contextlib import closing
 from queue import SimpleQueue
@@ -301,7 +301,7 @@ def waiting_lines(
     return [*map(printable, lines)]
 
 
-def send_all(transport: Transport, orders: Orders) -> None:
+def send_all(transport: Transport, orders: Iterable[Send | Reply]) -> None:
     for order in orders:
         if isinstance(order, Send):
             transport.send(order.peer, order.message)

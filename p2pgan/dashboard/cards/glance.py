@@ -145,7 +145,7 @@ class _Look:
         real_fid = figure_in(self.summary, "real", "fid")
         self.verdict = timeline.verdict(end, is_live=run.is_live, real_fid=real_fid)
         self.outcome = run.outcome if self._is_last else None
-        has_died = self._are("dead").any()
+        has_died = bool(self._are("dead").any())
         self.standing, self.title = status_and_title(self.verdict, self.outcome, has_died=has_died)
         if not end and (timeline.count or run.is_live):
             self.standing, self.title = "running", "Starting"
