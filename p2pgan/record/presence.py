@@ -197,11 +197,11 @@ class Presence:
             case schema.PeerJoined() | schema.PeerRecovered():
                 if isinstance(body, schema.PeerJoined):
                     self._broken.discard((node, body.peer))
-                if (lost := self.lost.get((node, body.peer))) and (
+                if (spans := self.lost.get((node, body.peer))) and (
                     node,
                     body.peer,
                 ) not in self._broken:
-                    lost[-1] = lost[-1][0], min(lost[-1][1], self.now_s)
+                    spans[-1] = spans[-1][0], min(spans[-1][1], self.now_s)
                 if self._nodes[body.peer].own in ENDED:
                     self._hear(body.peer, "unknown")
                 self._trust(body.peer, [node])
