@@ -42,6 +42,7 @@ from p2pgan.record.schema import Record, encode
 from p2pgan.system.locks import is_abandoned, is_in_use
 from p2pgan.text.decoding import decode
 from p2pgan.text.escaping import shell_word
+from p2pgan.text.reading import BYTES_MAX, check_size, limited_depth, read_json, shallow
 
 _ID_BYTES_MAX = 128
 """Well below the 255 bytes that file systems allow a name."""
@@ -185,8 +186,11 @@ class RunDirectory:
             RecordError: if it is missing or not a JSON object.
         """
         try:
+            check_size(self.summary.stat().st_size, self.summary, RecordError, 4 * BYTES_MAX)
             text = decode(self.summary.read_bytes(), str(self.summary), RecordError)
-            return dict(worded(msgspec.json.decode(text, type=dict[str, Any]), back=True))
+            with limited_depth(self.summary, RecordError):
+                summary = shallow(msgspec.json.decode(text, type=dict[str, Any]))
+            return dict(worded(summary, back=True))
         except OSError as error:
             raise RecordError(
                 message=f"cannot read the run's summary: {error.strerror or error}",
@@ -461,14 +465,7 @@ def withdrawn(directory: RunDirectory) -> dict[str, bool]:
     Raises:
         RecordError: if the list cannot be read.
     """
-    path = directory.path / _FILE
-    try:
-        return msgspec.json.decode(path.read_bytes(), type=dict[str, bool])
-    except FileNotFoundError, NotADirectoryError:
-        return {}
-    except (OSError, ValueError, msgspec.DecodeError) as error:
-        message = f"cannot read which sites have withdrawn: {error}"
-        raise RecordError(message=message, at=str(path)) from None
+    return read_json(directory.path / _FILE, dict[str, bool], RecordError) or {}
 
 
 def note_withdrawal(directory: RunDirectory, node: str, *, is_finished: bool) -> None:

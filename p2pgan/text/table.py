@@ -4,7 +4,7 @@ import csv
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from p2pgan.errors import P2PGanError
@@ -51,14 +51,6 @@ def number_in(cell: str, at: str, error: type[P2PGanError], separator: str = ","
     if len({*values.values()}) > 1 and ("," in cell or separator == ";"):
         raise ambiguous(error, cell, at)
     return values.get(".", values.get(","))
-
-
-class Notation:
-    def __init__(self, cells: Iterable[str], separator: str) -> None:
-        self._separator = separator
-
-    def number(self, text: str, at: str, error: type[P2PGanError]) -> float | None:
-        return number_in(text, at, error, self._separator)
 
 
 _FAILED: Final = r"N/A|NV$|(REF|VALUE|NAME|NUM|DIV/0|BEZUG|WERT)[!?]|(NV|[A-Z/0]+[!?])[\t,;|]"

@@ -21,5 +21,5 @@ def test_a_run_is_refused_until_every_withdrawal_has_finished(tmp_path):
 
 def test_a_damaged_list_is_not_taken_for_an_empty_one(tmp_path):
     (tmp_path / "withdrawn.json").write_text('{"a": tr')
-    with pytest.raises(RecordError, match="which sites have withdrawn"):
+    with pytest.raises(RecordError, match="cannot read the file"):
         check_erased(RunDirectory(tmp_path))

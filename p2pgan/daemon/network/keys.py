@@ -33,6 +33,7 @@ from p2pgan.overlay.graph import ID_LENGTH_MAX, Overlay, is_id
 from p2pgan.overlay.group_file import is_group
 from p2pgan.text.decoding import decode
 from p2pgan.text.escaping import shell_word
+from p2pgan.text.reading import BYTES_MAX, check_size
 from p2pgan.text.wording import names_text
 
 AUTHORIZED: Final = "authorized_keys"
@@ -342,6 +343,7 @@ def _read(path: Path) -> KeyPair | None:
         OSError: if the file cannot be read.
     """
     try:
+        check_size(path.stat().st_size, path, ConfigError, BYTES_MAX)
         text = decode(path.read_bytes(), str(path), ConfigError)
     except ConfigError:
         return None

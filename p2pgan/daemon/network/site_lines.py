@@ -21,7 +21,7 @@ from p2pgan.errors import OverlayError
 from p2pgan.overlay.addresses import address_at, is_ipv6, is_public_key
 from p2pgan.overlay.graph import RawNode, composed
 from p2pgan.overlay.group_file import caller_address, dials_out
-from p2pgan.text.decoding import decode
+from p2pgan.text.reading import read_text
 
 _LABEL: Final = "public-"
 _KEY_BYTES, _CHECK_BYTES = 32, 3
@@ -114,11 +114,7 @@ def read_sites(path: Path) -> list[RawNode]:
     Raises:
         OverlayError: if the file cannot be read, has a secret key, or has any other line.
     """
-    try:
-        text = decode(path.read_bytes(), str(path), OverlayError)
-    except OSError as error:
-        message = f"cannot read the list of sites: {error.strerror or error}"
-        raise OverlayError(message=message, at=str(path)) from None
+    text = read_text(path, OverlayError)
     lines = {f"{path}: line {n}": line for n, line in _unwrapped(text).items()}
     for at, line in lines.items():
         if re.search(r"secret-key\s*=", line):

@@ -19,8 +19,7 @@ from p2pgan.errors import CheckpointError, ConfigError, OverlayError, unknown_na
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.properties import iteration_times
 from p2pgan.text import table as tables
-from p2pgan.text.decoding import decode
-from p2pgan.text.table import Notation
+from p2pgan.text.reading import read_text
 from p2pgan.types import COORDINATOR
 
 NODE = "node"
@@ -74,11 +73,7 @@ def read_table(
 
 
 def _table(path: str, at: str) -> tables.Table:
-    try:
-        data = Path(path).read_bytes()
-    except OSError as error:
-        raise ConfigError(message=f"cannot read the CSV file: {error.strerror}", at=at) from None
-    return tables.table_of(decode(data, at, ConfigError).split("\n"), at, ConfigError)
+    return tables.table_of(read_text(Path(path), ConfigError).split("\n"), at, ConfigError)
 
 
 def _rows(table: tables.Table, columns: Sequence[str], nodes: Collection[str]) -> Iterator[NodeRow]:
@@ -95,7 +90,6 @@ def _rows(table: tables.Table, columns: Sequence[str], nodes: Collection[str]) -
             at=table.at,
         )
     places = [header.index(name) for name in wanted]
-    notation = Notation((cell for row in rows for cell in row.cells), table.separator)
     for row in rows:
         where = table.place(row)
         if len(row.cells) != len(wanted):
@@ -103,11 +97,11 @@ def _rows(table: tables.Table, columns: Sequence[str], nodes: Collection[str]) -
         node, *texts = (row.cells[place] for place in places)
         if node not in nodes:
             raise unknown_name(ConfigError, "a node of the run", node, nodes, where)
-        yield NodeRow(node, tuple(_number(text, notation, where) for text in texts), where)
+        yield NodeRow(node, tuple(_number(text, table.separator, where) for text in texts), where)
 
 
-def _number(text: str, notation: Notation, at: str) -> float:
-    value = notation.number(text, at, ConfigError)
+def _number(text: str, separator: str, at: str) -> float:
+    value = tables.number_in(text, at, ConfigError, separator)
     if value is None or not math.isfinite(value):
         raise ConfigError(expected="a number", got=f"`{text}`", at=at)
     return float(value)
