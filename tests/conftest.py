@@ -55,11 +55,11 @@ def pytest_unconfigure():
 def pretrained():
     """Skips a test that needs the pretrained networks, where they cannot be downloaded."""
     from p2pgan.errors import ConfigError
-    from p2pgan.gan.scoring import dino, efficientnet, resnet
+    from p2pgan.gan.scoring import dino, efficientnet, hub, resnet
 
     try:
         for file in (resnet.WEIGHTS, dino.WEIGHTS, efficientnet.WEIGHTS):
-            resnet.fetched(file, "tests")
+            hub.fetched(file, "tests")
     except ConfigError as error:
         pytest.skip(f"no pretrained weights: {error}")
 

@@ -90,7 +90,7 @@ def repeatable_secrets():
     )
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("p2pgan.seeds.os", SimpleNamespace(urandom=SECRETS.randbytes))
-        for module in ("plan.gathering", "daemon.process"):
+        for module in ("plan.settling", "daemon.process"):
             patch.setattr(f"p2pgan.{module}.secrets", secrets)
         yield
 

@@ -33,7 +33,7 @@ from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, P2PGanError, unknown_name
 from p2pgan.paths import PathLike, absolute, data_dir, temporary
-from p2pgan.plan.gathering import with_model
+from p2pgan.plan.implied import with_model
 from p2pgan.results import saved
 from p2pgan.system.signals import deferred_sigterm
 from p2pgan.text.notes import warn

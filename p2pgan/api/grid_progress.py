@@ -18,7 +18,7 @@ from p2pgan.comparison.grid import PlannedRun
 from p2pgan.comparison.training import Step
 from p2pgan.config.scorers import titles_of
 from p2pgan.paths import data_dir
-from p2pgan.plan.gathering import with_model
+from p2pgan.plan.implied import with_model
 from p2pgan.plan.placement import is_tried_for_room, placement_of
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.simulation import Simulation

@@ -15,7 +15,7 @@ from p2pgan.paths import data_dir
 
 if TYPE_CHECKING:
     from p2pgan.daemon.doctor import Finding, Place
-    from p2pgan.gan.scoring.resnet import HubFile
+    from p2pgan.gan.scoring.hub import HubFile
 
 AGAIN_S: Final = 1.0
 """The pause between two attempts to reach a neighbor that does not answer."""
@@ -106,11 +106,11 @@ def _device(device: str) -> Iterator[Finding]:
 def _missing(check: str, *files: HubFile) -> Iterator[Finding]:
     """Gets files of pretrained weights, and yields a warning for the first that cannot be had."""
     from p2pgan.daemon.doctor import Finding
-    from p2pgan.gan.scoring import resnet
+    from p2pgan.gan.scoring import hub
 
     try:
         for file in files:
-            resnet.fetched(file, check)
+            hub.fetched(file, check)
     except ConfigError as error:
         yield Finding(check=check, verdict="warning", found=error.message, hint=error.hint)
 

@@ -391,13 +391,14 @@ def overlay_of(
 
 
 def _write(overlay: Overlay, out: Path, format: str | None, *, force: bool) -> None:
-    from p2pgan.overlay.files import FILE_BYTES_MAX, write
+    from p2pgan.overlay.files import write
     from p2pgan.text.notes import note
+    from p2pgan.text.reading import BYTES_MAX
 
     check_free(out, OverlayError, force=force)
     write(overlay, out, format)
-    if out.stat().st_size > FILE_BYTES_MAX:
-        note(f"p2pgan does not read files of more than {FILE_BYTES_MAX >> 20} MiB", str(out))
+    if out.stat().st_size > BYTES_MAX:
+        note(f"p2pgan does not read files of more than {BYTES_MAX >> 20} MiB", str(out))
 
 
 def _tell_written(overlay: Overlay, out: Path, *, as_json: bool) -> None:

@@ -23,7 +23,7 @@ from p2pgan.paths import data_dir
 from p2pgan.plan import compatibility
 from p2pgan.plan.components import Clock
 from p2pgan.plan.defaults import KEYS
-from p2pgan.plan.gathering import with_model
+from p2pgan.plan.implied import with_model
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.validation import failure_warning, is_at_risk
 from p2pgan.record.verdict import too_short

@@ -12,10 +12,8 @@ from p2pgan.files import write_atomic
 from p2pgan.overlay.formats import edgelist, markup, nodelink
 from p2pgan.overlay.graph import NUMERIC, Overlay, RawEdge, RawGraph, assemble, composed
 from p2pgan.overlay.properties import without_parallel_links
-from p2pgan.text.reading import BYTES_MAX, limited_depth, read_text
+from p2pgan.text.reading import limited_depth, read_text
 from p2pgan.text.table import number_in
-
-FILE_BYTES_MAX = BYTES_MAX
 
 
 @dataclass(frozen=True)

@@ -26,9 +26,9 @@ from p2pgan.gan.latents import images
 from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam
 from p2pgan.mixing.averaging import Incoming, merge
-from p2pgan.plan.gathering import on_cpu
 from p2pgan.plan.gpus import Placement, found, without_gpu
 from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.settling import on_cpu
 from p2pgan.user_code import is_own
 
 _TRIALS: Final = (

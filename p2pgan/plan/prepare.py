@@ -11,9 +11,9 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring import sums
 from p2pgan.plan import device_check, task_trial
 from p2pgan.plan.components import Clock
-from p2pgan.plan.gathering import on_cpu
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.placement import is_tried_for_room, placement_of
+from p2pgan.plan.settling import on_cpu
 from p2pgan.plan.validation import check_scorer
 from p2pgan.text.notes import Say, unheard
 

@@ -19,7 +19,7 @@ from p2pgan.config.toml import value_of, with_settings
 from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import fitting_site_model, is_single, model
-from p2pgan.gan.scoring import dino, efficientnet, resnet
+from p2pgan.gan.scoring import dino, efficientnet, hub, resnet
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.plan import compatibility
 from p2pgan.plan.compatibility import Conflict
@@ -46,7 +46,7 @@ from p2pgan.plan.reading import (
 )
 from p2pgan.plan.situation import SMALL_SIDE, Situation, has_own_images
 
-Fetch = Callable[[resnet.HubFile, str], object]
+Fetch = Callable[[hub.HubFile, str], object]
 """Downloads a file of pretrained weights for the named model or scorer, or raises `ConfigError`."""
 
 
@@ -341,7 +341,7 @@ def fetch_model_weights(config: RunConfig, fetch: Fetch | None = None) -> None:
         config
     )  # the model may lack its labels yet
     for weights in (resnet.WEIGHTS, *([dino.WEIGHTS] if needs_dino else [])):
-        (fetch or resnet.fetched)(weights, config.model or "")
+        (fetch or hub.fetched)(weights, config.model or "")
 
 
 def _fetch_weights(config: RunConfig, values: Mapping[str, Any], fetch: Fetch | None) -> None:

@@ -17,7 +17,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, with_settings
 from p2pgan.data.datasets import has_own, is_public
 from p2pgan.data.surveys import Survey
-from p2pgan.gan.scoring import resnet
+from p2pgan.gan.scoring import hub
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.group_file import is_group, listed_in
 from p2pgan.paths import data_dir
@@ -196,7 +196,7 @@ def choose_settings(request: Request, say: Say, *, fetches: bool = True) -> Reso
         if not daemon and (overlay := listed_in(config.overlay)) and is_group(overlay):
             say(f"warning: only `p2pgan node start` reads the settings in {config.overlay}")
         with reading_progress(say):
-            chosen = resolve(run, resnet.fetched if fetches else None)
+            chosen = resolve(run, hub.fetched if fetches else None)
         for line in (*chosen.warnings(request.title), *chosen.notes):
             say(line)
     if request.clock == "virtual":

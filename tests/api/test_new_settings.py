@@ -98,7 +98,7 @@ def test_only_a_run_that_starts_loads_its_scorer(monkeypatch):
 
 
 def test_a_plain_run_with_masks_gets_its_weights_before_it_begins(monkeypatch):
-    monkeypatch.setattr("p2pgan.gan.scoring.resnet.fetched", Mock(side_effect=BegunError))
+    monkeypatch.setattr("p2pgan.gan.scoring.hub.fetched", Mock(side_effect=BegunError))
     settings = ["defaults=plain", "model=joint-16-masks1", "mask_labels=1", "dataset=folder:scans"]
     with pytest.raises(BegunError):
         choose_settings(Request.of(Sources({}, None, settings), "lockstep"), print)

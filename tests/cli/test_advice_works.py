@@ -13,7 +13,7 @@ from p2pgan.cli.app import main
 from p2pgan.config.toml import to_tables, with_settings
 from p2pgan.gan.models import BUILT_IN
 from p2pgan.plan import compatibility
-from p2pgan.plan.gathering import with_model
+from p2pgan.plan.implied import with_model
 from p2pgan.record import verdict
 from p2pgan.request.sources import Sources
 from tests.docs.parsing import leaf_commands

@@ -91,7 +91,7 @@ def test_a_key_that_was_copied_under_a_second_name(tmp_path):
 def test_a_device_that_disagrees_with_the_cpu_fails(tmp_path, monkeypatch, agreement, status):
     trial = SimpleNamespace(name="steps", agreement=agreement, per_s=2.0, cpu_per_s=1.0, fault="")
     monkeypatch.setattr("p2pgan.daemon.doctor.machine", lambda *_: [])
-    monkeypatch.setattr("p2pgan.gan.scoring.resnet.fetched", lambda *_: None)
+    monkeypatch.setattr("p2pgan.gan.scoring.hub.fetched", lambda *_: None)
     monkeypatch.setattr("p2pgan.plan.device_check.trials", lambda *_, **__: [trial])
     result = run_doctor(tmp_path, "--device", "cuda", "--json")
     assert result.exit_code == status
@@ -107,7 +107,7 @@ def test_weights_that_cannot_be_had_are_a_warning(tmp_path, monkeypatch, lacking
             raise ConfigError(message=f"no {lacking}", at=name)
 
     monkeypatch.setattr("p2pgan.daemon.doctor.machine", lambda *_: [])
-    monkeypatch.setattr("p2pgan.gan.scoring.resnet.fetched", fetched)
+    monkeypatch.setattr("p2pgan.gan.scoring.hub.fetched", fetched)
     monkeypatch.setattr("p2pgan.plan.device_check.trials", lambda *_, **__: [])
     found = findings(run_doctor(tmp_path, "--device", "cpu", "--json"))
     assert found.keys() == {"keys", f"the {needed_by} for own images"}

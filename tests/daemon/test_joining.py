@@ -21,7 +21,7 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.schedules import schedule_of
-from p2pgan.plan.gathering import with_worker
+from p2pgan.plan.facts import with_worker
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.slots import size_table_of
 from p2pgan.protocol.links.charter import Charter

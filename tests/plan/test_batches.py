@@ -14,8 +14,8 @@ from p2pgan.config.training import PrivacyConfig, TrainConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, over_budget, with_noise
-from p2pgan.plan.gathering import check_without_images
 from p2pgan.plan.prepare import prepare
+from p2pgan.plan.settling import check_without_images
 from p2pgan.sim.lockstep.run import simulate
 
 NOISY = PrivacyConfig(noise=2.0)

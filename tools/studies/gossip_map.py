@@ -24,7 +24,7 @@ from typing import Any, NamedTuple
 
 import p2pgan
 from p2pgan.config.toml import config_from, flat, merge
-from p2pgan.gan.scoring import resnet
+from p2pgan.gan.scoring import hub
 from p2pgan.paths import data_dir
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.resolver import resolve
@@ -107,7 +107,7 @@ def alone(settings: dict[str, Any], minutes: float) -> Iterator[Result]:
     given = settings | {"algorithm": "standalone", "iterations": STOPS * step}
     config = config_from(given, at="the map")
     run = Situation(config=config, way="all nodes", data_dir=data_dir(), given=flat(given))
-    plan = prepare_all(resolve(run, resnet.fetched).config, data_dir())
+    plan = prepare_all(resolve(run, hub.fetched).config, data_dir())
     cohort, course = plan.cohort(plan.nodes), []
     for stop in range(1, STOPS + 1):
         cohort.train(step)

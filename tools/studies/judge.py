@@ -11,7 +11,7 @@ import torch
 from sklearn.linear_model import LogisticRegression
 from torch import Tensor
 
-from p2pgan.gan.scoring import efficientnet, resnet
+from p2pgan.gan.scoring import efficientnet, hub
 
 IMAGES = 800
 """The number of real and of generated images that are compared."""
@@ -21,7 +21,7 @@ class AllFeatures:
     """The default scorer's network, without its projection to a few features."""
 
     def __init__(self) -> None:
-        weights = resnet.fetched(efficientnet.WEIGHTS, "the judge")
+        weights = hub.fetched(efficientnet.WEIGHTS, "the judge")
         self._network = efficientnet.EfficientNetFeatures(weights, np.random.default_rng(0))
         self._network.mixing_MF = torch.eye(len(self._network.mixing_MF))
 

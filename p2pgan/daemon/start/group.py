@@ -31,13 +31,13 @@ from p2pgan.overlay.group_file import (
     settings_text,
 )
 from p2pgan.plan import compatibility
-from p2pgan.plan.gathering import check_without_images
 from p2pgan.plan.inheritance import (
     cannot_change,
     check_unchanged,
     renames_classes,
     with_new_classes,
 )
+from p2pgan.plan.settling import check_without_images
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.request.planning import Daemon, Request, choose_settings
 from p2pgan.request.sources import Sources

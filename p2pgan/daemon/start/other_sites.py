@@ -32,13 +32,14 @@ from p2pgan.data.datasets import OWN
 from p2pgan.data.surveys import CLASSES_MAX, Survey, is_color_run
 from p2pgan.errors import ConfigError, DataError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.gan.models import BUILT_IN, fitting_site_model, model, task_of
-from p2pgan.gan.scoring import resnet
+from p2pgan.gan.scoring import hub
 from p2pgan.mixing.averaging import rounded_up
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import listed_in
 from p2pgan.paths import data_dir
 from p2pgan.plan import compatibility
-from p2pgan.plan.gathering import check_images, with_model
+from p2pgan.plan.facts import check_images
+from p2pgan.plan.implied import with_model
 from p2pgan.plan.plan import classes_of
 from p2pgan.plan.reading import held_images, patient_limit, wants_masks
 from p2pgan.plan.resolver import resolve
@@ -224,7 +225,7 @@ def _introduction(
                 config = replace(config, masks=True, model=config.model.partition("-masks")[0])
         run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=own)
         with reading_progress(say):
-            resolved = resolve(run, resnet.fetched)
+            resolved = resolve(run, hub.fetched)
             alone = resolved.config
             # A user who has settled the classes need not tell their names.
             if is_wanted and not config.classes:
@@ -329,7 +330,7 @@ def _classes_alone(config: RunConfig, given: Collection[str], say: Say) -> tuple
     own = image_product.surveys_of(config, data_dir())
     run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=own)
     with reading_progress(say):
-        return _trained_own_classes(resolve(run, resnet.fetched).config)
+        return _trained_own_classes(resolve(run, hub.fetched).config)
 
 
 def _classes_to_tell(alone: RunConfig, own: Survey) -> tuple[str, ...]:

@@ -13,7 +13,8 @@ from safetensors.torch import load_file
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.gan.scoring.resnet import HubFile, normalised
+from p2pgan.gan.scoring.hub import HubFile
+from p2pgan.gan.scoring.resnet import normalised
 
 WEIGHTS: Final = HubFile(
     repository="facebook/dinov2-small",

@@ -16,7 +16,8 @@ from safetensors.torch import load_file
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.gan.scoring.resnet import HubFile, folded_convolution, normalised
+from p2pgan.gan.scoring.hub import HubFile
+from p2pgan.gan.scoring.resnet import folded_convolution, normalised
 
 WEIGHTS: Final = HubFile(
     repository="timm/efficientnet_b0.ra_in1k",

@@ -19,8 +19,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.scoring.hub import HubFile as HubFile
-from p2pgan.gan.scoring.hub import fetched as fetched
+from p2pgan.gan.scoring.hub import HubFile
 
 INSTEAD = "or set `score.scorer=random`, which needs no download"
 """The hint for a machine without the weights."""

@@ -37,7 +37,8 @@ from p2pgan.config.scorers import (
 from p2pgan.errors import CheckpointError, ConfigError, unknown_name
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.scoring import dino, efficientnet, resnet
-from p2pgan.gan.scoring.resnet import INSTEAD, fetched
+from p2pgan.gan.scoring.hub import fetched
+from p2pgan.gan.scoring.resnet import INSTEAD
 from p2pgan.seeds import EVERYONE, stream
 
 # --------------------------------------------------------------------------------------------------

@@ -22,7 +22,7 @@ from p2pgan.gan.family import SiteImages
 from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.sampler import Sampler
-from p2pgan.gan.scoring import dino, resnet
+from p2pgan.gan.scoring import dino, hub
 from p2pgan.gan.scoring.leaks import Attack, Attacks, by_likelihood
 from p2pgan.gan.size_table import SIZE_UNIT
 from p2pgan.images.joint import critic
@@ -72,7 +72,7 @@ def has_restarted(sampler: Sampler) -> bool:
 
 def critic_features(config: RunConfig, images: ImagesU8) -> Tensor:
     """Returns each image's last class token, beside the mean of its patch tokens at each tap."""
-    weights = resnet.fetched(dino.WEIGHTS, "audit")
+    weights = hub.fetched(dino.WEIGHTS, "audit")
     network, features = critic.frozen_dino(weights, torch.device("cpu"), config.train.precision), []
     for piece in np.split(images, range(_AT_ONCE, len(images), _AT_ONCE)):
         seen = functional.interpolate(

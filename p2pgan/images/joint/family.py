@@ -23,7 +23,7 @@ from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.losses import loss
 from p2pgan.gan.model import Model
 from p2pgan.gan.modules.layer import ModuleNetwork
-from p2pgan.gan.scoring import dino, resnet
+from p2pgan.gan.scoring import dino, hub
 from p2pgan.gan.size_table import AGE_UNIT, SIZE_UNIT, WARM_UP, Merger, SizeTable
 from p2pgan.images.joint import critic
 from p2pgan.images.joint.conditioning import Describer, Stages
@@ -112,7 +112,7 @@ class JointFamily(Family):
         if not has_critic(config):
             return None
         # The critic begins late, and a lack of its weights must stop the run at once.
-        weights = resnet.fetched(dino.WEIGHTS, self.model.name)
+        weights = hub.fetched(dino.WEIGHTS, self.model.name)
         return partial(critic.frozen_dino, weights, device, config.train.precision)
 
     def describer(self, config: RunConfig, device: torch.device) -> tuple[Describer, Stages]:

@@ -14,7 +14,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.gan.hardware import has_bfloat16
-from p2pgan.gan.scoring import resnet
+from p2pgan.gan.scoring import hub, resnet
 from p2pgan.images.joint.views import VIEW, View, crops_of
 from p2pgan.images.joint.winograd import SIDE_MAX, SmallConvolution
 from p2pgan.pixels import to_float
@@ -31,7 +31,7 @@ _WHITENING_BATCHES, _WHITENING_BATCH = 12, 8
 
 def frozen_network(model: str, device: torch.device, precision: str = "") -> resnet.ResNetFeatures:
     """Loads the pretrained network for the named model, in bfloat16 if that is its `precision`."""
-    weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, model))
+    weights = resnet.read_weights(hub.fetched(resnet.WEIGHTS, model))
     network = resnet.ResNetFeatures(weights, stream(0, EVERYONE, "scorer"))
     network.requires_grad_(False).to(device)
     return network.bfloat16() if precision == "bfloat16" and has_bfloat16(device) else network

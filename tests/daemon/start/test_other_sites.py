@@ -135,7 +135,7 @@ def test_all_sites_do_without_the_default_scorer_if_one_lacks_it(tmp_path, monke
         if is_lacking and name == "efficientnet":
             raise ConfigError(message="no such file", at=name)
 
-    monkeypatch.setattr("p2pgan.gan.scoring.resnet.fetched", fetched)
+    monkeypatch.setattr("p2pgan.gan.scoring.hub.fetched", fetched)
     given = written(tmp_path / "site.npz", {"b": (30, 1)}, np.random.default_rng(0))
     del given["score.scorer"]
     images, _, said = introduced(given)

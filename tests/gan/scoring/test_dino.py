@@ -8,7 +8,8 @@ from torch import nn
 from torch.nn import functional
 
 from p2pgan.gan.scoring import dino
-from p2pgan.gan.scoring.resnet import fetched, normalised
+from p2pgan.gan.scoring.hub import fetched
+from p2pgan.gan.scoring.resnet import normalised
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,8 @@ from sklearn.datasets import load_sample_image
 from torch.nn import functional
 
 from p2pgan.gan.scoring import efficientnet
-from p2pgan.gan.scoring.resnet import fetched, normalised
+from p2pgan.gan.scoring.hub import fetched
+from p2pgan.gan.scoring.resnet import normalised
 from p2pgan.gan.scoring.scorer import load_scorer
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ from torch.nn import functional
 
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.scoring.resnet import HubFile, fetched
+from p2pgan.gan.scoring.hub import HubFile, fetched
 from p2pgan.gan.scoring.scorer import load_scorer
 
 

@@ -6,7 +6,7 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from p2pgan.gan.scoring import resnet
+from p2pgan.gan.scoring import hub, resnet
 from p2pgan.images.joint import features as shared_features
 from p2pgan.images.joint.winograd import SmallConvolution
 
@@ -19,7 +19,7 @@ def normal(*shape):
 @pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize("channels", [1, 3])
 def test_features_and_gradients_are_those_of_the_plain_network(channels):
-    weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, "test"))
+    weights = resnet.read_weights(hub.fetched(resnet.WEIGHTS, "test"))
     network = resnet.ResNetFeatures(weights, np.random.default_rng(0))
     network.double().requires_grad_(False)
     images = normal(2, channels, 64, 64).tanh().requires_grad_()

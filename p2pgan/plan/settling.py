@@ -32,10 +32,7 @@ from p2pgan.plan import compatibility
 from p2pgan.plan.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.plan.components import Clock
 from p2pgan.plan.facts import Facts, gathered
-from p2pgan.plan.facts import check_images as check_images
-from p2pgan.plan.facts import with_worker as with_worker
-from p2pgan.plan.implied import declared_classes, with_batch
-from p2pgan.plan.implied import with_model as with_model
+from p2pgan.plan.implied import declared_classes, with_batch, with_model
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import with_schedule
 from p2pgan.plan.own_step import plan_class, streams_of
