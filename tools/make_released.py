@@ -33,7 +33,7 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.daemon.up.supervisor import reserve_ports
-from p2pgan.plan.start import stored_config
+from p2pgan.plan.extending import stored_config
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.export import privacy_of
 from p2pgan.results.saved import Run

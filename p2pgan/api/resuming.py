@@ -13,8 +13,9 @@ from p2pgan.gan.hardware import cores
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import is_family
 from p2pgan.plan.components import Clock
+from p2pgan.plan.extending import stored_config
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.start import keep_private, stored_config, versions
+from p2pgan.plan.start import keep_private, versions
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.request.briefing import Forecast, is_instant
 from p2pgan.request.planning import Start, prepared

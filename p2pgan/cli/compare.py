@@ -37,7 +37,7 @@ from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.paths import data_dir
 from p2pgan.request.sources import Sources
 from p2pgan.text.escaping import printable, shell_word
-from p2pgan.text.table import GROUPED, ambiguous, readings
+from p2pgan.text.numbers import GROUPED, ambiguous, readings
 from p2pgan.text.wording import count_text, names_text
 
 if TYPE_CHECKING:

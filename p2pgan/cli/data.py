@@ -184,7 +184,7 @@ def partition(
     from p2pgan.config.run import RunConfig
     from p2pgan.data import partition as cuts
     from p2pgan.data.datasets import SITES, kind_of
-    from p2pgan.data.partition import check_suffix, draw_shards
+    from p2pgan.data.shard_picture import check_suffix, draw_shards
     from p2pgan.seeds import EVERYONE, stream
 
     if out is not None:

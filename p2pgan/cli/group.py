@@ -11,7 +11,7 @@ from typer.core import TyperCommand, TyperGroup
 
 from p2pgan.cli.options import ABOUT, values
 from p2pgan.errors import OPTION_KEYS, ConfigError, nearest
-from p2pgan.text.table import GROUPED, ambiguous
+from p2pgan.text.numbers import GROUPED, ambiguous
 
 _MISTAKEN = {
     "--lr": "set the learning rate with `--set train.learning_rate=RATE`",

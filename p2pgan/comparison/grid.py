@@ -43,7 +43,7 @@ from p2pgan.errors import ConfigError, nearest, unknown_name
 from p2pgan.mixing.algorithms import ALGORITHMS, PERIODS, Algorithm, algorithm
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.text.table import readings
+from p2pgan.text.numbers import readings
 from p2pgan.user_code import is_own
 
 AXES = {"algorithm": "--algorithms", "nodes": "--nodes", "seed": "--seeds"}

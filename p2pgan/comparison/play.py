@@ -50,9 +50,9 @@ from p2pgan.errors import ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.files import entries_of, make_private
 from p2pgan.gan.models import is_single, model
 from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.plan.extending import stored_config
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.situation import has_own_images
-from p2pgan.plan.start import stored_config
 from p2pgan.sim.output import Finished
 from p2pgan.user_code import identity, is_own
 

@@ -46,7 +46,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys, value_of
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.plan.start import stored_config
+from p2pgan.plan.extending import stored_config
 from p2pgan.text.escaping import markdown_code, markdown_text
 from p2pgan.text.wording import bytes_text, count_text, figure_text, number_text
 

@@ -24,7 +24,7 @@ from p2pgan.config.virtual import missed
 from p2pgan.data.datasets import DATASETS
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.plan.start import stored_config
+from p2pgan.plan.extending import stored_config
 from p2pgan.text.wording import count_text
 from p2pgan.user_code import label_in
 

@@ -18,11 +18,11 @@ from p2pgan.config.toml import with_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.scoring.utility import Accuracy, Labels, guesses, trained_classifier
 from p2pgan.pixels import ImagesU8
+from p2pgan.plan.extending import stored_config
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.reading import has_secrets
 from p2pgan.plan.situation import has_own_images
-from p2pgan.plan.start import stored_config
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.evaluation import known_classes, synthetic_set
 from p2pgan.results.saved import Run

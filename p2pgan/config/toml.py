@@ -19,8 +19,8 @@ from p2pgan.errors import ConfigError, nearest
 from p2pgan.stored.settings import GONE, current
 from p2pgan.text.decoding import syntax_hint
 from p2pgan.text.notes import note
+from p2pgan.text.numbers import GROUPED, ambiguous, readings
 from p2pgan.text.reading import limited_depth, read_text, shallow
-from p2pgan.text.table import GROUPED, ambiguous, readings
 from p2pgan.user_code import OWN, identity, is_own
 
 _NAMES: Final = ("fit", "aspect", "units", "window", "plan")

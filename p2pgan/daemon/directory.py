@@ -37,18 +37,11 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.plan.extending import extend_daemons, extended, stored_config
 from p2pgan.plan.findings import has_verdicts, inherit
 from p2pgan.plan.inheritance import START_ITERATIONS, header_of_start
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.start import (
-    commit,
-    extend_daemons,
-    extended,
-    keep_private,
-    start_of,
-    stored_config,
-    versions,
-)
+from p2pgan.plan.start import commit, keep_private, start_of, versions
 from p2pgan.record.parts import is_there
 from p2pgan.record.reader import skimmed
 from p2pgan.record.rundir import EARLIER, RunDirectory, withdrawn, write_text_atomic

@@ -43,9 +43,9 @@ from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay, assemble
 from p2pgan.plan.images import without_images
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.merging import with_schedule
 from p2pgan.plan.own_step import plan_class
 from p2pgan.plan.plan import model_of
+from p2pgan.plan.scheduled import with_schedule
 from p2pgan.plan.start import versions
 from p2pgan.plan.systems import system_of
 from p2pgan.protocol.build import machine_of

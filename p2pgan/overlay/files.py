@@ -12,8 +12,8 @@ from p2pgan.files import write_atomic
 from p2pgan.overlay.formats import edgelist, markup, nodelink
 from p2pgan.overlay.graph import NUMERIC, Overlay, RawEdge, RawGraph, assemble, composed
 from p2pgan.overlay.properties import without_parallel_links
+from p2pgan.text.numbers import number_in
 from p2pgan.text.reading import limited_depth, read_text
-from p2pgan.text.table import number_in
 
 
 @dataclass(frozen=True)

@@ -23,7 +23,7 @@ import networkx as nx
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Attributes, Overlay, RawEdge, RawGraph, json_text
 from p2pgan.text.notes import note
-from p2pgan.text.table import number_in
+from p2pgan.text.numbers import number_in
 
 Ends = tuple[str, str]
 

@@ -17,7 +17,7 @@ from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.data.datasets import Dataset
-from p2pgan.data.partition import BatchSampler, PoissonSampler
+from p2pgan.data.samplers import BatchSampler, PoissonSampler
 from p2pgan.devices import to_device
 from p2pgan.errors import ConfigError
 from p2pgan.gan import privacy as privacy_module

@@ -19,7 +19,8 @@ from p2pgan import image_product
 from p2pgan.config.robust import DATA_KINDS
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.memory import Stream
-from p2pgan.data.partition import BatchSampler, poisoned
+from p2pgan.data.poisoning import poisoned
+from p2pgan.data.samplers import BatchSampler
 from p2pgan.errors import CheckpointError
 from p2pgan.files import is_file
 from p2pgan.gan.checkpoint import about_of, load

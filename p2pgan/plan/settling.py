@@ -34,7 +34,6 @@ from p2pgan.plan.components import Clock
 from p2pgan.plan.facts import Facts, gathered
 from p2pgan.plan.implied import declared_classes, with_batch, with_model
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.merging import with_schedule
 from p2pgan.plan.own_step import plan_class, streams_of
 from p2pgan.plan.plan import model_of
 from p2pgan.plan.reading import (
@@ -43,6 +42,7 @@ from p2pgan.plan.reading import (
     check_masks,
     has_secrets,
 )
+from p2pgan.plan.scheduled import with_schedule
 from p2pgan.plan.systems import system_of
 from p2pgan.plan.validation import (
     check_buffer,

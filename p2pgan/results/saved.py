@@ -36,12 +36,12 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.paths import remembered
+from p2pgan.plan.extending import stored_config
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import model_of
 from p2pgan.plan.prepare import prepare_results
 from p2pgan.plan.scoring import sample_noise, spread_out
 from p2pgan.plan.splits import stored_splits
-from p2pgan.plan.start import stored_config
 from p2pgan.plan.systems import system_of
 from p2pgan.record.release import shown_until
 from p2pgan.record.rundir import RunDirectory, check_erased, withdrawn

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.data.partition import BatchSampler, PoissonSampler
+from p2pgan.data.samplers import BatchSampler, PoissonSampler
 from p2pgan.errors import DataError
 from p2pgan.seeds import stream
 

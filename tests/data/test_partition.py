@@ -6,7 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.data.datasets import Dataset
-from p2pgan.data.partition import check_shards, describe, partition, poisoned, unheld
+from p2pgan.data.partition import check_shards, describe, partition, unheld
+from p2pgan.data.poisoning import poisoned
 from p2pgan.errors import DataError
 
 LABELS = np.repeat(np.arange(10), 40)

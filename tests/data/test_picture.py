@@ -2,7 +2,8 @@
 
 import pytest
 
-from p2pgan.data.partition import Shard, draw_shards
+from p2pgan.data.partition import Shard
+from p2pgan.data.shard_picture import draw_shards
 from p2pgan.errors import DataError
 
 SHARDS = [Shard("a", 3, (1, 2)), Shard("b", 0, (0, 0))]

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.data.partition import BatchSampler
+from p2pgan.data.samplers import BatchSampler
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.stored.state import FORMAT

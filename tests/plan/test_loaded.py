@@ -12,7 +12,7 @@ import torch
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
-from p2pgan.data.partition import BatchSampler
+from p2pgan.data.samplers import BatchSampler
 from p2pgan.errors import ConfigError, DataError, OverlayError, P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.pixels import to_float

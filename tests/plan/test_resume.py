@@ -7,9 +7,10 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import with_settings
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.errors import ConfigError
+from p2pgan.plan.extending import check_budget, extend_daemons, extended, store, stored_config
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare
-from p2pgan.plan.start import begin, check_budget, extend_daemons, extended, store, stored_config
+from p2pgan.plan.start import begin
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.stored.settings import FORMAT
 from tests.plan.experiments import unchecked

@@ -10,8 +10,8 @@ import torch
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.own import Arrival, Exchange
 from p2pgan.overlay.graph import Overlay
-from p2pgan.plan.merging import ScheduledGossip
 from p2pgan.plan.prepare import prepare
+from p2pgan.plan.scheduled import ScheduledGossip
 from p2pgan.record.reader import read
 from p2pgan.record.schema import VectorSent
 from p2pgan.request.sources import Sources

@@ -19,9 +19,9 @@ from p2pgan.compression.formats import numbers
 from p2pgan.config.toml import with_settings
 from p2pgan.gan.privacy import epsilon
 from p2pgan.node.saving import Ledger
+from p2pgan.plan.extending import stored_config
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.promise import recorded_in
-from p2pgan.plan.start import stored_config
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.request.sources import Sources
 from p2pgan.results.export import privacy_of

@@ -1,7 +1,7 @@
 import pytest
 
 from p2pgan.errors import ConfigError
-from p2pgan.text.table import number_in
+from p2pgan.text.numbers import number_in
 
 
 @pytest.mark.parametrize("text", ["2345.5", "2345,5", "2,3455E+03", "+2.3455e3"])

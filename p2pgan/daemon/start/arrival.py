@@ -38,10 +38,10 @@ from p2pgan.overlay.group_file import (
     listed_in,
 )
 from p2pgan.paths import remembered
+from p2pgan.plan.extending import stored_config
 from p2pgan.plan.findings import start_file
 from p2pgan.plan.inheritance import OF_PATIENTS, StartFile, earlier_config, earlier_iterations
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.start import stored_config
 from p2pgan.protocol.links.charter import Giver
 from p2pgan.protocol.links.meeting import Meeting
 from p2pgan.protocol.messages import Start

@@ -28,10 +28,11 @@ from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.plan.defaults import on_one_machine
 from p2pgan.plan.device_check import free_gpus
+from p2pgan.plan.extending import extend_daemons
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.placement import spread_lines
 from p2pgan.plan.prepare import prepare, prepare_all
-from p2pgan.plan.start import begin, extend_daemons
+from p2pgan.plan.start import begin
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.system.locks import alone_in
 from p2pgan.system.signals import stopped_by_signals

@@ -7,7 +7,8 @@ from typing import Final
 
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import RawEdge, RawGraph, RawNode
-from p2pgan.text.table import Row, Table, column_name, number_in, readings
+from p2pgan.text.numbers import number_in, readings
+from p2pgan.text.table import Row, Table, column_name
 
 _SIGNS: Final = {"": "0", "-": "0", "false": "0", "no": "0", "x": "1", "true": "1", "yes": "1"}
 _NEIGHBORS: Final = {"neighbors", "neighbours", "peers"}

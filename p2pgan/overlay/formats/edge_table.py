@@ -13,7 +13,8 @@ from typing import Any, Final
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import NUMERIC, Attributes, RawEdge, RawGraph, RawNode
 from p2pgan.overlay.properties import with_bytes
-from p2pgan.text.table import GROUPED, Row, Table, column_name, number_in, readings
+from p2pgan.text.numbers import GROUPED, number_in, readings
+from p2pgan.text.table import Row, Table, column_name
 
 _ENDS: Final = ("source", "target")
 _AFFIX: Final = "(_|node|id|name|site|host)*"

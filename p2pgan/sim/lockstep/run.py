@@ -24,7 +24,7 @@ from p2pgan.errors import CheckpointError, ConfigError, RankLostError
 from p2pgan.files import is_file, made_whole, remove_parts, with_room, write_atomic
 from p2pgan.gan.serialisation import current_piece
 from p2pgan.mixing.algorithms import SystemName
-from p2pgan.plan import start
+from p2pgan.plan import extending
 from p2pgan.plan.components import Clock
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all
@@ -271,7 +271,7 @@ class _Run:
             if directory is out:
                 head = ranks.everywhere(lambda: self._restore(simulation))
                 simulation.repeated = ranks.everywhere(lambda: repeated_steps(simulation))
-                start.check_budget(plan, directory, repeated=simulation.repeated)
+                extending.check_budget(plan, directory, repeated=simulation.repeated)
                 has_new_settings = ranks.everywhere(
                     lambda: ranks.is_first and _rewind(simulation, head)
                 )
@@ -331,7 +331,7 @@ class _Run:
             return Head(ranks=link.count, data="", records=0, wall_s=0, samples=[])
         with opened(directory, plan, link.rank, link.count) as (head, pieces):
             simulation.restore(pieces)
-        is_longer = plan.config.iterations > start.stored_config(directory).iterations
+        is_longer = plan.config.iterations > extending.stored_config(directory).iterations
         if simulation.patience.is_over and is_longer:
             raise ConfigError(
                 message=f"cannot extend a run that stopped after {simulation.patience.waited} "
@@ -461,8 +461,8 @@ def _rewind(simulation: Simulation, head: Head) -> bool:
     for name in {*sample_files(directory)} - {*head.samples}:
         (directory.path / name).unlink()
     recorded(simulation.plan, None, directory)
-    keys = (*start.KEYS, "score.patience", "engine.checkpoint_every", "engine.checkpoint_s")
-    return start.store(simulation.plan.config, directory, keys) or not head.records
+    keys = (*extending.KEYS, "score.patience", "engine.checkpoint_every", "engine.checkpoint_s")
+    return extending.store(simulation.plan.config, directory, keys) or not head.records
 
 
 def prepared(

@@ -24,7 +24,7 @@ from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.mixing.averaging import consensus_of
-from p2pgan.plan import start
+from p2pgan.plan import extending
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.reading import has_secrets
 from p2pgan.plan.scoring import as_logged, scores_record
@@ -198,7 +198,7 @@ class Simulation(ABC):
         config = msgspec.structs.replace(old.config, iterations=total)
         self.plan = replace(old, config=config)
         vars(self.plan)["scoring"] = old.scoring  # it keeps the statistics of real images
-        start.store(config, self.directory, ["iterations"])
+        extending.store(config, self.directory, ["iterations"])
 
     @property
     @abstractmethod

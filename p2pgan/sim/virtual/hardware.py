@@ -18,6 +18,7 @@ from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import CheckpointError, ConfigError, OverlayError, unknown_name
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.properties import iteration_times
+from p2pgan.text import numbers
 from p2pgan.text import table as tables
 from p2pgan.text.reading import read_text
 from p2pgan.types import COORDINATOR
@@ -101,7 +102,7 @@ def _rows(table: tables.Table, columns: Sequence[str], nodes: Collection[str]) -
 
 
 def _number(text: str, separator: str, at: str) -> float:
-    value = tables.number_in(text, at, ConfigError, separator)
+    value = numbers.number_in(text, at, ConfigError, separator)
     if value is None or not math.isfinite(value):
         raise ConfigError(expected="a number", got=f"`{text}`", at=at)
     return float(value)

@@ -15,10 +15,10 @@ from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import replace_file
 from p2pgan.guarantee import read_ledger
 from p2pgan.node.saving import RELEASED, ledger_beside
+from p2pgan.plan.extending import check_budget
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.reading import has_secrets
-from p2pgan.plan.start import check_budget
 from p2pgan.record.parts import Lines
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import exclusive

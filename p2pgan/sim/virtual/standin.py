@@ -26,8 +26,8 @@ from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.secure_sum import WORD
 from p2pgan.plan import compatibility
-from p2pgan.plan.merging import with_schedule
 from p2pgan.plan.plan import Plan, overlay_of
+from p2pgan.plan.scheduled import with_schedule
 from p2pgan.plan.validation import check_exchange, check_own_draw
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net

@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from
-from p2pgan.data.partition import PoissonSampler
+from p2pgan.data.samplers import PoissonSampler
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
 from p2pgan.gan.privacy import Spending, epsilon

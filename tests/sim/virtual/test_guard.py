@@ -12,8 +12,8 @@ import p2pgan
 from p2pgan.gan.checkpoint import load
 from p2pgan.images.joint.site_table import SiteTable
 from p2pgan.node.work.gossip import CohortWork
+from p2pgan.plan.extending import stored_config
 from p2pgan.plan.plan import model_of
-from p2pgan.plan.start import stored_config
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.messages import Branch, Offer, Standing
