@@ -100,7 +100,7 @@ PARAMETERS_MAX = 6
 FAMILIES = {"joint": ("images/joint/",), "mixture": ("images/mixture/",)}
 """Where each family of models is at home."""
 
-FAMILY_INTERFACE = ("gan/family.py", "gan/size_table.py", "gan/building.py")
+FAMILY_INTERFACE = ("gan/family.py", "gan/model.py", "gan/size_table.py", "gan/building.py")
 
 FAMILY_TESTS_MAX, FAMILY_TEST_FILES_MAX = 50, 21
 """How often, and in how many files, other code may ask which family a model is of."""
@@ -123,7 +123,6 @@ class Import:
     line: int
     is_at_head: bool
     """Executed when the importing module is: neither in a function nor for type checkers only."""
-    is_for_types: bool = False
 
 
 @dataclass(frozen=True)
@@ -168,8 +167,7 @@ class Source:
                 names = [_imported(node.module or "", alias.name) for alias in node.names]
             else:
                 continue
-            line, is_for_types = node.lineno, node.lineno in for_types
-            found += [Import(one, line, line not in later, is_for_types) for one in names]
+            found += [Import(one, node.lineno, node.lineno not in later) for one in names]
         if self.inside == "__init__.py":  # its exports are loaded at their first use, from above
             return [imported for imported in found if imported.is_at_head]
         return found
@@ -559,8 +557,10 @@ def test_the_layers_themselves_have_no_cycle():
 
 
 def needed_by(source):
-    """The modules that running one may import, also by a name of `image_product.py`."""
-    needed = {one.module for one in source.imports if part_of(one.module) and not one.is_for_types}
+    """The modules that one imports, if only for types, also by a name of `image_product.py`."""
+    if source.part == "image_product":  # each of its names counts where it is used
+        return set()
+    needed = {one.module for one in source.imports if part_of(one.module)}
     for name, _ in source.names:
         owner, _, last = name.partition(".")
         if owner == "image_product" and last in image_product._HOMES:

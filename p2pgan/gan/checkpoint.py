@@ -22,6 +22,7 @@ from torch import Tensor
 
 from p2pgan.errors import CheckpointError
 from p2pgan.files import write_atomic
+from p2pgan.gan.checkpoint_header import FORMAT, CheckpointHeader, Rating
 from p2pgan.gan.model import Model
 from p2pgan.gan.modules.task_network import with_state
 from p2pgan.stored import checkpoints as stored
@@ -39,14 +40,6 @@ KEPT: Final = "kept."
 
 _LOCAL: Final = "store"
 """The name of a task's local state among the other tensors."""
-
-
-class Rating(msgspec.Struct, frozen=True, kw_only=True):
-    """The FID of a saved generator, with the scorer and the number of samples that produced it."""
-
-    fid: float
-    scorer: str
-    samples: int
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -105,34 +98,6 @@ def diverged(at: str) -> CheckpointError:
     )
 
 
-class CheckpointHeader(msgspec.Struct, frozen=True, kw_only=True):
-    """A checkpoint's metadata, stored as a single JSON string in the safetensors header.
-
-    One string is used because safetensors writes several entries in arbitrary order, and equal
-    networks must give byte-identical files.
-    """
-
-    format: int = stored.FORMAT
-    model: str
-    layout: str
-    run: str
-    node: str
-    iterations: int
-    sha256: str
-    """The hash of G, D, G_ema, the other tensors in name order, and the state. It is needed because
-    safetensors checks only sizes."""
-    state: str = ""
-    """The state for resuming, in base 64."""
-    outline: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    """The structure of a user's networks, used to report how other networks differ."""
-    rating: Rating | msgspec.UnsetType = msgspec.UNSET
-    withdrawn_slots: tuple[int, ...] | msgspec.UnsetType = msgspec.UNSET
-    outcome: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
-    findings: tuple[dict[str, Any], ...] | msgspec.UnsetType = msgspec.UNSET
-    settings: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
-    """The run's classes, mask labels, reading plan and the like, by dotted key."""
-
-
 def about_of(path: Path) -> CheckpointHeader | None:
     """Reads only a checkpoint's header. Returns `None` if the file is missing or invalid."""
     try:
@@ -143,7 +108,7 @@ def about_of(path: Path) -> CheckpointHeader | None:
 
 
 def _decoded(header: str, path: Path) -> CheckpointHeader:
-    is_current = stored.format_of(header, str(path)) == stored.FORMAT
+    is_current = stored.format_of(header, str(path)) == FORMAT
     about = msgspec.json.decode(header, type=CheckpointHeader)
     return about if is_current else stored.current_header(about)
 

@@ -16,7 +16,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.data.datasets import OWN, Dataset, is_public
 from p2pgan.errors import CheckpointError, RecordError
-from p2pgan.gan.checkpoint import CheckpointHeader, about_of, load, mark
+from p2pgan.gan.checkpoint import about_of, load, mark
+from p2pgan.gan.checkpoint_header import CheckpointHeader
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.overlay import files
 from p2pgan.plan.fingerprint import fingerprint_of
@@ -173,7 +174,9 @@ def keep(directory: RunDirectory, found: Iterable[Verdict]) -> None:
 
 def forget_images(directory: RunDirectory, digests: Collection[str], node: str) -> None:
     """Erases the digests of a withdrawing site's images. An open finding stays, under its name."""
-    checkpoints = [path for path in directory.path.glob("nodes/*/[!.]*.safetensors") if about_of(path)]
+    checkpoints = [
+        path for path in directory.path.glob("nodes/*/[!.]*.safetensors") if about_of(path)
+    ]
     standing = {one for path in checkpoints for one in findings_in(path) if one.time_s}
     for verdict in (one for one in release.stored(directory) if {*one.images} & {*digests}):
         if verdict in standing:

@@ -14,7 +14,8 @@ from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, config_from, flat, merge, nested, read_tables, value_of
 from p2pgan.errors import CheckpointError, ConfigError
-from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, about_of, encode, load
+from p2pgan.gan.checkpoint import Checkpoint, about_of, encode, load
+from p2pgan.gan.checkpoint_header import CheckpointHeader
 from p2pgan.gan.models import BUILT_IN, model
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.plan.fingerprint import fingerprint_of

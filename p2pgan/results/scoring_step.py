@@ -10,7 +10,8 @@ from torch import Tensor
 
 from p2pgan.errors import CheckpointError
 from p2pgan.files import made_whole, replace_file
-from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, Rating, about_of, encode
+from p2pgan.gan.checkpoint import Checkpoint, about_of, encode
+from p2pgan.gan.checkpoint_header import CheckpointHeader, Rating
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.scoring.sums import SharedReference, images_min
 from p2pgan.plan.loaded import LoadedPlan

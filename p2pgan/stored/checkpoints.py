@@ -11,21 +11,17 @@ In either format, the discriminator of a `joint-` model may lack its shared prof
 """
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 import msgspec
 from torch import Tensor
 
 from p2pgan.config.model_kind import SIGNED, model_kind
 from p2pgan.errors import CheckpointError
+from p2pgan.gan.checkpoint_header import FORMAT, CheckpointHeader
 from p2pgan.gan.model import NO_DISCRIMINATOR, Model
+from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.stored.discriminators import Lengths
-
-if TYPE_CHECKING:
-    from p2pgan.gan.checkpoint import CheckpointHeader
-    from p2pgan.gan.modules.layer import ModuleNetwork
-
-FORMAT: Final = 2
 
 _SIGNED_LAYOUTS: Final = {
     "classifier-digits": "c81be674e57ceeee-72d1bd23d10ffb1e",
@@ -84,7 +80,7 @@ def current_tensors(
 def _with_shared_profile(
     about: CheckpointHeader, tensors: dict[str, Tensor], wanted: Model
 ) -> tuple[CheckpointHeader, dict[str, Tensor]]:
-    heads = cast("ModuleNetwork", wanted.discriminator)
+    heads = cast(ModuleNetwork, wanted.discriminator)
     earlier = replace(wanted, discriminator=replace(heads, outline=heads.outline[:-1]))
     if about.layout != earlier.digest():
         return about, tensors

@@ -17,8 +17,7 @@ from torch.nn import functional
 
 from p2pgan.config.model_kind import ModelKind
 from p2pgan.gan.building import model_from
-from p2pgan.gan.family import Family
-from p2pgan.gan.model import Model
+from p2pgan.gan.model import Family, Model
 from p2pgan.gan.size_table import iterations_of
 
 

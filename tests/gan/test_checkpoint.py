@@ -14,13 +14,13 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import (
     METADATA_KEY,
     Checkpoint,
-    Rating,
     about_of,
     load,
     save,
     to_bytes,
     to_tensor,
 )
+from p2pgan.gan.checkpoint_header import Rating
 from p2pgan.gan.models import model
 from p2pgan.types import NETS
 

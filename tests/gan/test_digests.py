@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pgan.gan.checkpoint import CheckpointHeader
+from p2pgan.gan.checkpoint_header import CheckpointHeader
 from p2pgan.gan.models import model
 from p2pgan.stored.checkpoints import current_tensors
 

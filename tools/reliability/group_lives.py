@@ -34,7 +34,8 @@ from p2pgan.daemon.meeting import check_latest
 from p2pgan.daemon.network.keys import AUTHORIZED, Keyring, check_member, create, retire
 from p2pgan.daemon.start.arrival import Arrival, EditionAtSite
 from p2pgan.errors import P2PGanError
-from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, encode
+from p2pgan.gan.checkpoint import Checkpoint, encode
+from p2pgan.gan.checkpoint_header import CheckpointHeader
 from p2pgan.overlay import files
 from p2pgan.overlay.group_file import history_of
 from p2pgan.overlay.resolve import resolve

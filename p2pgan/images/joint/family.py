@@ -17,12 +17,12 @@ from p2pgan.config.model_kind import ModelKind, model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.sites import edition_number
 from p2pgan.gan.building import model_from
-from p2pgan.gan.cohort import Cohort, adam_of
-from p2pgan.gan.family import Family, Finding, Setup, SiteImages
+from p2pgan.gan.cohort import adam_of
+from p2pgan.gan.family import Finding, Setup, SiteImages
 from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.losses import loss
-from p2pgan.gan.model import Model
-from p2pgan.gan.modules.layer import ModuleNetwork
+from p2pgan.gan.model import Family, Model, TrialCohort
+from p2pgan.gan.modules.layer import ModuleLayer, ModuleNetwork
 from p2pgan.gan.scoring import dino, hub
 from p2pgan.gan.size_table import AGE_UNIT, SIZE_UNIT, WARM_UP, Merger, SizeTable
 from p2pgan.images.joint import critic
@@ -148,16 +148,21 @@ class JointFamily(Family):
             for shard in data.shards.values()
         ]
 
-    def skip_warm_up(self, cohort: Cohort) -> None:
+    @property
+    def layer(self) -> ModuleLayer:
+        """The generator's layout and module. The module's own weights are not used."""
+        return cast(ModuleNetwork, self.model.generator).layers[0]
+
+    def skip_warm_up(self, cohort: TrialCohort) -> None:
         for generator_V in cohort.vectors["G"]:
             self.site_table(generator_V).age.clamp_(min=WARM_UP / AGE_UNIT)
 
-    def skip_start(self, cohort: Cohort) -> None:
+    def skip_start(self, cohort: TrialCohort) -> None:
         for generator_V in cohort.vectors["G"]:  # an older one would begin the second critic
             self.site_table(generator_V).age.fill_(WARM_UP / AGE_UNIT)
         cast(JointTask, cohort.task).skip_early_steps()
 
-    def skip_to_peak(self, config: RunConfig, cohort: Cohort) -> None:
+    def skip_to_peak(self, config: RunConfig, cohort: TrialCohort) -> None:
         self.skip_start(cohort)
         if has_critic(config):
             cast(JointTask, cohort.task).try_critic()

@@ -13,8 +13,8 @@ from torch import Tensor, nn
 
 from p2pgan.config.model_kind import ModelKind
 from p2pgan.gan.building import model_from
-from p2pgan.gan.family import Family, Setup
-from p2pgan.gan.model import Model
+from p2pgan.gan.family import Setup
+from p2pgan.gan.model import Family, Model
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
 from p2pgan.images.mixture import release
