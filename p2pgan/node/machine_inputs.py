@@ -12,9 +12,11 @@ import numpy as np
 import tomli_w
 
 from p2pgan.config.daemon import TABLE_NODES_MAX, VIEW_SIZES, MembershipConfig
+from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import merge, nested, tables_of
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.scoring.sums import most_nodes
+from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.secure_sum import Masks
 from p2pgan.node.saving import NodePlace, SealedState, positions, set_positions
 from p2pgan.overlay.addresses import check_address
@@ -134,23 +136,23 @@ def shuffled(rng: np.random.Generator, peers: Sequence[str]) -> Sequence[str]:
 
 
 def around_of(
-    plan: Plan, place: NodePlace, known: KnownMembers, timing: Timing, views: Views
+    config: RunConfig, place: NodePlace, known: KnownMembers, timing: Timing, views: Views
 ) -> OverlaySettings:
     """Returns a gossip peer's settings for failure detection, overlay repair and admitting nodes.
 
     Args:
-        plan: the run's plan.
+        config: RunConfig run's plan.
         place: this node's identity and keys.
         known: the members that the node knows at startup.
         timing: the failure detector's intervals and timeouts.
         views: computes the current overlay; it must start from the overlay `known.base`.
     """
-    is_closed = plan.config.final == "agree"  # an election needs a fixed list of voters
+    is_closed = config.final == "agree"  # an election needs a fixed list of voters
     settings = MembershipSettings(
         members=_rows(place, known),
         timing=timing,
-        order=partial(shuffled, stream(plan.config.seed, place.node, "probes")),
-        admits=plan.config.membership.joins and not is_closed,
+        order=partial(shuffled, stream(config.seed, place.node, "probes")),
+        admits=config.membership.joins and not is_closed,
         knows=known_to(place),
     )
     around = OverlaySettings(
@@ -180,13 +182,13 @@ def arrivals_of(plan: Plan, place: NodePlace, known: KnownMembers | None) -> Joi
         workers=tuple(workers),
         charter=_charter_of(place, known),
         knows=known_to(place),
-        are_told=links_workers(plan),
+        are_told=links_workers(plan.algorithm),
     )
 
 
-def links_workers(plan: Plan) -> bool:
+def links_workers(algorithm: Algorithm) -> bool:
     """Returns whether workers connect to each other, as in MD-GAN to pass on discriminators."""
-    return plan.algorithm.system == "split"
+    return algorithm.system == "split"
 
 
 def _charter_of(place: NodePlace, known: KnownMembers) -> Callable[[Sequence[Member]], bytes]:
@@ -369,7 +371,7 @@ def neighbors_of(plan: Plan, overlay: Overlay, node: str) -> tuple[str, ...]:
     if node == COORDINATOR:
         return plan.nodes
     others = tuple(other for other in plan.nodes if other != node)
-    return (COORDINATOR, *(others if links_workers(plan) else ()))
+    return (COORDINATOR, *(others if links_workers(plan.algorithm) else ()))
 
 
 def sealing(place: NodePlace, streams: Sequence[np.random.Generator]) -> Callable[[bytes], bytes]:

@@ -268,7 +268,7 @@ def _with_members(
     if timing is None or not settings.neighbors:
         return settings
     views = known.views or Views(known.base, mend=plan.config.membership.mend)
-    around = around_of(plan, place, known, timing, views)
+    around = around_of(plan.config, place, known, timing, views)
     now = views.of(around.membership.members).neighbors[place.node]
     neighbors = tuple(node for node in overlay.nodes if node in now)
     return replace(settings, around=around, neighbors=neighbors)

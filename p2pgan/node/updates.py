@@ -15,6 +15,7 @@ from torch import Tensor
 
 from p2pgan.compression.formats import WORD_BYTES
 from p2pgan.compression.sparse import change_of, changed, joined, parted
+from p2pgan.gan.model import Model
 from p2pgan.mixing.coordinator import ParameterServer
 from p2pgan.plan.plan import Plan
 from p2pgan.types import NETS, Net
@@ -97,9 +98,9 @@ def parameter_servers(plan: Plan, models: Vectors) -> dict[Net, ParameterServer]
     }
 
 
-def applied(plan: Plan, updates: Sequence[Update], net: Net, model_P: Tensor) -> list[Tensor]:
+def applied(model: Model, updates: Sequence[Update], net: Net, model_P: Tensor) -> list[Tensor]:
     """Returns one weight vector per update: `model_P` with that worker's changes to `net` added."""
-    trained = plan.model.networks[net].parameters
+    trained = model.networks[net].parameters
     return [changed(model_P, one.changes[net].to(model_P), trained) for one in updates]
 
 

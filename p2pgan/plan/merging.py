@@ -9,7 +9,9 @@ from typing import Any, ClassVar, Final
 import torch
 from torch import Tensor
 
+from p2pgan.config.run import RunConfig
 from p2pgan.gan.cohort import Trainees
+from p2pgan.gan.model import Model
 from p2pgan.gan.size_table import Merger
 from p2pgan.mixing.attacks import strength_of
 from p2pgan.mixing.averaging import Incoming
@@ -31,14 +33,14 @@ Details = dict[str, Any]
 """The fields of a `vector_mixed` record that only the code which has merged the vector knows."""
 
 
-def mixer_of(plan: Plan, net: Net, start_V: Tensor, merit: MeritFunction) -> Mixer:
+def mixer_of(config: RunConfig, net: Net, start_V: Tensor, merit: MeritFunction) -> Mixer:
     """Builds the mixer for one network of one node. `mixing.robust.mixer` has the arguments."""
-    return mixer(plan.config.robust, net, start_V, merit)
+    return mixer(config.robust, net, start_V, merit)
 
 
-def trained_values(plan: Plan, vectors: Mapping[Net, Tensor], nets: Iterable[Net]) -> Networks:
+def trained_values(model: Model, vectors: Mapping[Net, Tensor], nets: Iterable[Net]) -> Networks:
     """Returns views of what the guard compares: the weights without buffers and moments."""
-    return {net: vectors[net][: plan.model.networks[net].parameters].detach() for net in nets}
+    return {net: vectors[net][: model.networks[net].parameters].detach() for net in nets}
 
 
 def push_guard(plan: Plan) -> PushGuard:
@@ -70,7 +72,7 @@ def has_exact_mean(plan: Plan) -> bool:
 def guards_of(plan: Plan, own: Mapping[Net, Tensor]) -> dict[tuple[Net, ...], Guard]:
     """Builds a node's guard for each group of networks that travel together, if it has guards."""
     groups = plan.algorithm.groups if plan.is_guarded or push_guard(plan) != "off" else ()
-    return {nets: Guard(trained_values(plan, own, nets)) for nets in groups}
+    return {nets: Guard(trained_values(plan.model, own, nets)) for nets in groups}
 
 
 def has_clocks(plan: Plan) -> bool:

@@ -90,9 +90,9 @@ def scores_record(
     )
 
 
-def as_logged(body: schema.Scores, plan: Plan) -> schema.Scores:
+def as_logged(body: schema.Scores, model: Model) -> schema.Scores:
     """Returns the scores `body` for the log; for a non-GAN network, as an `Evaluated` record."""
-    return schema.Evaluated(**structs.asdict(body)) if plan.model.objective else body
+    return schema.Evaluated(**structs.asdict(body)) if model.objective else body
 
 
 @dataclass(frozen=True, kw_only=True, eq=False, repr=False)

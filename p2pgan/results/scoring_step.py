@@ -143,7 +143,7 @@ def record_of(
     """Returns `scores_for_log` as a record, whose round the caller fills in."""
     scores = scores_for_log(plan, networks.generator, networks.node, shared, is_result=is_result)
     record = scores_record(scores, shared, iterations=networks.iterations, epsilon=epsilon)
-    return as_logged(record, plan)
+    return as_logged(record, plan.model)
 
 
 def keep_best(

@@ -13,6 +13,7 @@ from p2pgan.data.sheets import overlaid
 from p2pgan.errors import RecordError
 from p2pgan.files import made_whole, private, write_atomic
 from p2pgan.gan.checkpoint import load
+from p2pgan.gan.model import Model
 from p2pgan.gan.sampler import Sampler, separated, stretched, unknown_classes, with_masks
 from p2pgan.pixels import Floats, to_float
 from p2pgan.plan.images import site_names
@@ -46,9 +47,9 @@ def draw_preview(plan: LoadedPlan, directory: RunDirectory, generator_P: Tensor)
     Each row is labeled with its site and its class, as far as the generator tells them apart.
     """
     kinds = _kinds(plan, generator_P)
-    rows = {name: _generated(plan, kind, _columns(plan)) for name, kind in kinds.items()}
+    rows = {name: _generated(plan, kind, _columns(plan.model)) for name, kind in kinds.items()}
     if not rows:
-        samples_KCHW = _generated(plan, _Kind(generator_P, EVERYONE), 4 * _columns(plan))
+        samples_KCHW = _generated(plan, _Kind(generator_P, EVERYONE), 4 * _columns(plan.model))
         rows = {str(n): row for n, row in enumerate(np.split(samples_KCHW, 4), 1)}
     write_atomic(directory.path / _PREVIEW, _draw(plan, rows), RecordError)
     return directory.path / _PREVIEW
@@ -92,8 +93,8 @@ def side_by_side(samples_KCHW: Floats, channels: int, *, _meaning: Meaning | Non
     return np.concatenate([np.broadcast_to(images_KCHW, drawn_KCHW.shape), drawn_KCHW], 3)
 
 
-def _columns(plan: LoadedPlan) -> int:
-    return max(1, min(_COLUMNS, _WIDTH_MAX // plan.model.image_shape[-1]))
+def _columns(model: Model) -> int:
+    return max(1, min(_COLUMNS, _WIDTH_MAX // model.image_shape[-1]))
 
 
 def _kinds(plan: LoadedPlan, generator_P: Tensor) -> dict[str, _Kind]:
@@ -141,10 +142,10 @@ def draw_comparison(plan: LoadedPlan, directory: RunDirectory) -> None:
     names, rows = site_names(plan.config, plan.nodes), {}
     for site in spread_out(plan.nodes, _SITES_MAX):
         chosen = stream(plan.config.seed, site, "sheet").permutation(plan.shards[site])[
-            : _columns(plan)
+            : _columns(plan.model)
         ]
         rows[f"{names[site]}: real"] = _real(plan, chosen)
         kind = _Kind(plan.for_site(generator_P, site), site)
-        rows[f"{names[site]}: generated"] = _generated(plan, kind, _columns(plan))
+        rows[f"{names[site]}: generated"] = _generated(plan, kind, _columns(plan.model))
     with made_whole(directory.path / COMPARISON, RecordError) as part, private(part) as file:
         file.write(_draw(plan, rows))

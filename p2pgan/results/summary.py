@@ -11,7 +11,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.config.run import partition_of
+from p2pgan.config.run import RunConfig, partition_of
 from p2pgan.config.scorers import TESTS_MIN
 from p2pgan.config.toml import to_tables
 from p2pgan.data.partition import unheld
@@ -202,7 +202,7 @@ def summary(directory: RunDirectory, plan: Plan, outcome: Outcome) -> dict[str, 
         "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
         "together": everybody.scores(unsure.draws if unsure else 1) if everybody else None,
         "quality": quality_summary(plan, outcome.standing.quality, everybody),
-        "privacy": _privacy(plan, outcome),
+        "privacy": _privacy(plan.config, outcome),
         "guarantee": msgspec.to_builtins(in_directory(directory)),
         "recognition": recognition_statistics(outcome.standing.recognition),
         "consensus": after["consensus"],
@@ -295,10 +295,10 @@ class Ensemble:
         return {node: load(path, model).generator for node, path in self.saved.items()}
 
 
-def _privacy(plan: Plan, outcome: Outcome) -> dict[str, float] | None:
+def _privacy(config: RunConfig, outcome: Outcome) -> dict[str, float] | None:
     if outcome.epsilon is None:
         return None
-    privacy = plan.config.privacy
+    privacy = config.privacy
     return {
         "epsilon": outcome.epsilon,
         "delta": privacy.delta,

@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 from torch import Tensor
 
+from p2pgan.config.run import RunConfig
 from p2pgan.node.saving import save_samples
 from p2pgan.plan.plan import Plan
 from p2pgan.record import schema
@@ -30,7 +31,7 @@ class Finished:
 
 
 def open_log(
-    plan: Plan, directory: RunDirectory, name: str, time_s: Callable[[], float]
+    config: RunConfig, directory: RunDirectory, name: str, time_s: Callable[[], float]
 ) -> RecordWriter:
     """Opens the log that all nodes of a simulated run share. `time_s` is the run's clock."""
     records = RecordWriter(
@@ -41,7 +42,7 @@ def open_log(
         time_s=time_s,
         flush_every=RECORDS_AT_ONCE,
     )
-    records.part_at(plan.config.log.part_bytes)
+    records.part_at(config.log.part_bytes)
     return records
 
 

@@ -126,7 +126,7 @@ def test_only_the_latest_views_are_cached(monkeypatch):
 
 def surroundings(node, known, **settings):
     plan, views = SimpleNamespace(config=RunConfig(**settings)), Views(known.base, mend=True)
-    return around.around_of(plan, seat_of(node, Path()), known, PRESETS["lan"], views)
+    return around.around_of(plan.config, seat_of(node, Path()), known, PRESETS["lan"], views)
 
 
 @pytest.mark.parametrize(

@@ -93,7 +93,7 @@ def test_an_update_carries_the_changes_and_the_loss():
     update = read_update(plan, data)
     assert (update.loss, len(data)) == (2.5, most_update_bytes(plan))
     for net in NETS:
-        torch.testing.assert_close(applied(plan, [update], net, base[net]), [own[net]])
+        torch.testing.assert_close(applied(plan.model, [update], net, base[net]), [own[net]])
 
 
 @pytest.mark.parametrize("feedback", [True, False])

@@ -124,7 +124,7 @@ def play(scene: Scene, folder: Path) -> RunDirectory:
     _block(physics.links, scene)
     directory = begin(plan, folder / "run", plan.overlay, clock="virtual")
     run = VirtualRun(plan, plan.overlay, physics, directory, "diagnosis", replay="")
-    with open_log(plan, directory, run.name, lambda: run.world.timeline.now) as run.records:
+    with open_log(plan.config, directory, run.name, lambda: run.world.timeline.now) as run.records:
         run.records.write(first_record(plan, "virtual"))
         run.schedule()
         while not run.world.is_over and run.world.step():

@@ -139,7 +139,7 @@ def play(seed: int, folder: Path) -> tuple[RunDirectory, Truth]:
         truth.moments.append(Moment(at_s, states, made, truth.sent.copy()))
 
     run.watchers.append(watch)
-    with open_log(plan, directory, run.name, lambda: world.timeline.now) as run.records:
+    with open_log(plan.config, directory, run.name, lambda: world.timeline.now) as run.records:
         run.records.write(first_record(plan, "virtual"))
         for at_s in sorted(rng.uniform(0, 1.3 * RUN_S) for _ in range(6)):
             world.run(at_s)

@@ -22,6 +22,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, value_of
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.files import write_atomic
+from p2pgan.gan.model import Model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.saving import Ledger
 from p2pgan.overlay.group_file import value_text
@@ -253,7 +254,7 @@ def carried_account(plan: LoadedPlan, node: str, past: Iterable[tuple[Path, RunC
                 write_account(account, Path(trial))
                 ledger = _checked_ledger(plan, node, Path(trial), config)
                 if ledger.is_once:
-                    account[_RELEASE] = _resized_release(plan, ledger, config, folder)
+                    account[_RELEASE] = _resized_release(plan.model, ledger, config, folder)
             return account
     return {}
 
@@ -263,9 +264,9 @@ def write_account(account: Account, folder: Path) -> None:
         write_atomic(folder / name, content, CheckpointError)
 
 
-def _resized_release(plan: LoadedPlan, ledger: Ledger, before: RunConfig, folder: Path) -> bytes:
+def _resized_release(model: Model, ledger: Ledger, before: RunConfig, folder: Path) -> bytes:
     """Returns the statistics of the run in `folder`, fitted to the present number of sites."""
-    family = image_product.MixtureFamily(plan.model)
+    family = image_product.MixtureFamily(model)
     try:
         release = ledger.once(family.blank_release(model_kind(before.model).slots))
     except CheckpointError as error:

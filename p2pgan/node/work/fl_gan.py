@@ -188,7 +188,7 @@ class ModelWork(CoordinatorWork):
         self._measure(updates, changes)
         for net, server in self._servers.items():
             model_P, is_delta = server.model_P.cpu(), config.send == "deltas"
-            vectors = applied(self._plan, changes, net, model_P)
+            vectors = applied(self._plan.model, changes, net, model_P)
             vectors = vectors or [self._current(update, net) for update in updates]
             begun_E, size = None if is_delta else model_P, self._networks[net].size
             mean_E = combined(self._rules[net], vectors, weights_K, begun_E, size)
@@ -211,12 +211,14 @@ class ModelWork(CoordinatorWork):
         models = {net: server.model_P.cpu() for net, server in self._servers.items()}
         for place, update in enumerate(updates):
             if changes:
-                own = {net: applied(plan, [changes[place]], net, models[net])[0] for net in NETS}
+                own = {
+                    net: applied(plan.model, [changes[place]], net, models[net])[0] for net in NETS
+                }
             else:
                 own = {net: self._current(update, net) for net in NETS}
                 if plan.config.fl.send == "deltas":
                     own = {net: models[net] + own[net] for net in NETS}
-            ends = (trained_values(plan, one, NETS) for one in (own, models))
+            ends = (trained_values(plan.model, one, NETS) for one in (own, models))
             self._steps[update.exchange] = step_of(*ends)
 
     def steps(self) -> Mapping[str, float]:

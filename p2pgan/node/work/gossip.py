@@ -103,7 +103,8 @@ class CohortWork(ScoredWork):
         """The length of the current round."""
         self._is_out_of_time = False
         self._mixers = {
-            net: mixer_of(plan, net, self._own(net), partial(self._merit, net)) for net in NETS
+            net: mixer_of(plan.config, net, self._own(net), partial(self._merit, net))
+            for net in NETS
         }
         self._guards = guards_of(plan, self._exchanged)
         self._push_guard = push_guard(plan)
@@ -340,7 +341,7 @@ class CohortWork(ScoredWork):
                 notes.drop(arrival.exchange, came)
 
     def _trained(self, vectors: Mapping[Net, Tensor]) -> Networks:
-        return trained_values(self._plan, vectors, vectors)
+        return trained_values(self._plan.model, vectors, vectors)
 
     def out_of_line(self) -> tuple[str, ...]:
         return tuple(self._out_of_line)

@@ -151,7 +151,7 @@ class NodewiseExchange:
         self._plan = plan
         self._mixers = {
             net: [
-                mixer_of(plan, net, own_E, partial(self._merit, net, node))
+                mixer_of(plan.config, net, own_E, partial(self._merit, net, node))
                 for node, own_E in enumerate(vectors_NE)
             ]
             for net, vectors_NE in exchanged.items()

@@ -192,7 +192,7 @@ class ChangeFederation(Federation):
         weights_K = fair([*weights.values()], losses, self._plan.config.fl.fairness)
         for net, server in self._servers.items():
             model_P, size = server.model_P, self._networks[net].size
-            vectors = applied(self._plan, updates, net, model_P)
+            vectors = applied(self._plan.model, updates, net, model_P)
             mean_P = combined(self._rules[net], vectors, weights_K, model_P, size)
             self._step(net, mean_P, dict(zip(weights, vectors, strict=True)))
             self._exchanged[net][:] = self._sent(net)

@@ -40,7 +40,9 @@ class Guards:
     def __init__(self, plan: Plan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
         self._plan, self._rank, self._exchanged = plan, rank, exchanged
         self._guards = [[*guards_of(plan, self._own(one)).values()] for one in range(len(rank.own))]
-        self._trained = [trained_values(plan, self._own(one), NETS) for one in range(len(rank.own))]
+        self._trained = [
+            trained_values(plan.model, self._own(one), NETS) for one in range(len(rank.own))
+        ]
         self._turns = [*map(len, plan.overlay.neighbor_indices())]
         self._pushes = push_guard(plan)
         self._suspicions = [Suspicions(leaves_out=self._pushes != "names") for _ in plan.nodes]
@@ -86,7 +88,7 @@ class Guards:
             ours = {net: self._trained[place][net] for net in received}
             for sender in next(iter(received.values()))[place]:
                 sent = {net: vectors[place][sender] for net, vectors in received.items()}
-                yield node, sender, gap_between(trained_values(self._plan, sent, sent), ours)
+                yield node, sender, gap_between(trained_values(self._plan.model, sent, sent), ours)
 
     def _mutual_gaps(self, nets: Sequence[Net], arrivals: Arrivals) -> Gaps:
         """Measures each pair once. Its nodes come in a row, while their networks are cached."""
@@ -205,7 +207,7 @@ class Guards:
         """Lets a node judge the mean of so many `nodes`. If it refuses, it keeps the sender out."""
         peer, own, refuses = self._plan.nodes[sender], self._rank.own, False
         if node in own:
-            theirs = trained_values(self._plan, mean, mean)
+            theirs = trained_values(self._plan.model, mean, mean)
             apart = rounds_to_mean(nodes, self._turns[node])
             refuses = not admitted(self._guards[node - own.start], peer, theirs, apart).factor
         if refuses := self._rank.anywhere(refuses):
@@ -233,7 +235,7 @@ class WorkerWatch:
 
     def _trained(self, place: int) -> Mapping[Net, Tensor]:
         rows = {net: matrix_OE[place] for net, matrix_OE in self._exchanged.items()}
-        return trained_values(self._plan, rows, NETS)
+        return trained_values(self._plan.model, rows, NETS)
 
     def begin_round(self) -> None:
         """Notes the model, which all nodes hold between rounds."""

@@ -277,7 +277,7 @@ class _Run:
                 )
             if ranks.is_first:
                 name = directory.read_run_toml()[RUN_TABLE]["name"]
-                log = open_log(plan, directory, name, self._elapsed_s)
+                log = open_log(plan.config, directory, name, self._elapsed_s)
                 simulation.records = stack.enter_context(log)
                 if has_new_settings:
                     simulation.records.write(first_record(plan))

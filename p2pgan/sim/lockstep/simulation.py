@@ -384,7 +384,7 @@ class Simulation(ABC):
                 epsilon=self._epsilon(node),
                 after=after,
             )
-            self._record(as_logged(body, self.plan), node)
+            self._record(as_logged(body, self.plan.model), node)
         self._record(consensus_record(self.plan.honest, self.distances, round_, self.iterations))
 
     def _save_samples(self, generators: Mapping[str, Tensor]) -> None:

@@ -133,7 +133,9 @@ def run_to_end(
 ) -> Finished:
     """Plays a new run, and writes its log and its summary."""
     plan, directory = run.plan, run.directory
-    records = run.records = open_log(plan, directory, run.name, lambda: run.world.timeline.now)
+    records = run.records = open_log(
+        plan.config, directory, run.name, lambda: run.world.timeline.now
+    )
     try:
         with (
             exclusive(directory.path),
