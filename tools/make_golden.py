@@ -93,7 +93,7 @@ def curve(setting: Setting, *, disturbance: float = 0.0) -> Curve:
     recorded: Curve = {}
     for _ in range(ROUNDS):
         figures = _figures(cohort.train(ITERATIONS), cohort)
-        for group in chosen.groups:
+        for group in chosen.bundles:
             rows = mixing_rows(draw(neighbors, draws))
             for net in group:
                 mix(rows, vectors[net])

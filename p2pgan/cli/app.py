@@ -31,7 +31,7 @@ from p2pgan.cli import (
     simulate,
     up,
 )
-from p2pgan.cli.group import group
+from p2pgan.cli.command_set import command_set
 from p2pgan.cli.options import rejoined
 from p2pgan.cli.terminal import say
 from p2pgan.errors import CheckFailed, P2PGanError, out_of_memory
@@ -55,7 +55,7 @@ _USES = """\b
 3. Inspect the log of either:
      p2pgan logs report RUN"""
 
-app = group(
+app = command_set(
     "Train one image generator (a GAN) on the images of many sites, by gossip between peers.\n\n"
     + _USES,
     name="p2pgan",

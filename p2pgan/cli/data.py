@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.cli.group import group
+from p2pgan.cli.command_set import command_set
 from p2pgan.cli.options import (
     PARTITION_HELP,
     RUN_OPTIONS,
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from p2pgan.data.partition import Shard
     from p2pgan.pixels import Indices
 
-app = group("Check your images; list, download and partition data sets.")
+app = command_set("Check your images; list, download and partition data sets.")
 
 Json = JsonOption
 

@@ -5,13 +5,13 @@ from typing import Annotated
 
 import typer
 
-from p2pgan.cli.group import group
+from p2pgan.cli.command_set import command_set
 from p2pgan.cli.options import JsonOption
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import ConfigError
 from p2pgan.text.escaping import shell_word
 
-app = group("Make the keys with which daemons encrypt and authenticate.")
+app = command_set("Make the keys with which daemons encrypt and authenticate.")
 
 
 @app.callback()

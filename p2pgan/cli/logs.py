@@ -9,7 +9,7 @@ import typer
 
 from p2pgan.cli import log_details as details
 from p2pgan.cli import log_exports as exports
-from p2pgan.cli.group import group
+from p2pgan.cli.command_set import command_set
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.log_details import Run, opened
 from p2pgan.cli.options import JsonOption, record_kinds
@@ -157,7 +157,7 @@ def diff(
         typer.echo(difference_text(difference))
 
 
-app = group("Inspect, export and fetch the log of a run.")
+app = command_set("Inspect, export and fetch the log of a run.")
 
 _TOPICS: Final[Mapping[str, Sequence[Callable[..., None]]]] = {
     "Overview": (summary, tail, diff, exports.report),

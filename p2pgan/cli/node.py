@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from p2pgan.cli.group import group
+from p2pgan.cli.command_set import command_set
 from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.node_control import checkpoint, pause, peers, resume, scores, status, stop
 from p2pgan.cli.options import TrackOption, values_of, with_sources
@@ -13,7 +13,7 @@ from p2pgan.cli.terminal import say
 from p2pgan.request.sources import Sources
 from p2pgan.types import Role
 
-app = group("Start one daemon, or query and control running ones.")
+app = command_set("Start one daemon, or query and control running ones.")
 
 HttpOption = Annotated[
     str | None,

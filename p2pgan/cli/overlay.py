@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pgan.cli import overlay_writing
-from p2pgan.cli.group import group
+from p2pgan.cli.command_set import command_set
 from p2pgan.cli.options import JsonOption, values_of
 from p2pgan.cli.overlay_writing import NodesOption, SeedOption, SpecArgument, overlay_of, size_text
 from p2pgan.cli.terminal import print_json
@@ -152,7 +152,7 @@ def _echo_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     Console().print(table, crop=False)
 
 
-app = group("Make, inspect and convert overlays, the graphs of peers.")
+app = command_set("Make, inspect and convert overlays, the graphs of peers.")
 app.command("list")(overlay_writing.list_overlays)
 for command in (overlay_writing.new, show, stats, overlay_writing.draw, overlay_writing.convert):
     app.command()(command)

@@ -26,7 +26,7 @@ class ArrayPart:
     """`[M, C, H, W]`, C one of `CHANNELS`."""
     labels: Sequence[str]
     """The class name of each image; empty without classes."""
-    groups: Sequence[str] = ()
+    patient_ids: Sequence[str] = ()
     """The group of each image, such as its patient; empty without groups."""
     is_test: bool | None = None
     """`None` if the file defines no split."""

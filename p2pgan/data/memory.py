@@ -187,7 +187,7 @@ def hold(
                 digest.update(array.tobytes())
             continue
         for part in site:
-            about = node, part.images.shape, [*part.labels], [*part.groups], part.is_test
+            about = node, part.images.shape, [*part.labels], [*part.patient_ids], part.is_test
             digest.update(repr(about).encode())
             digest.update(part.images.data)
             if part.masks is not None:

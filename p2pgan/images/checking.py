@@ -85,7 +85,7 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
     _draw(sites, sheet, config, say)
     owns = [*sites.values()]
     names = max((own.classes for own in owns), key=len)
-    patients = (size for own in owns for size in Counter(filter(None, own.groups)).values())
+    patients = (size for own in owns for size in Counter(filter(None, own.patient_ids)).values())
     return {
         "shape": wanted.shape,
         "sample_shape": (wanted.shape[0], *sample_size(wanted.shape, config.site.aspect)),
@@ -177,7 +177,7 @@ def _rows(site: str, own: OwnImages, census: Census) -> list[_Row]:
         kept = {*range(len(data.labels))}
     labels = [*data.labels.tolist(), *data.test_labels.tolist()]
     labels = labels[: len(labels) - own.repeats]
-    groups = own.groups or [""] * len(labels)
+    groups = own.patient_ids or [""] * len(labels)
     rows = [(label, n >= len(data.labels), (site, groups[n])) for n, label in enumerate(labels)]
     return [row for place, row in enumerate(rows) if row[1] or place in kept]
 

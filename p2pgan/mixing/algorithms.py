@@ -136,14 +136,14 @@ _OF_BUILT_IN_DRAWS = {
 class Algorithm:
     """Describes a distributed training algorithm: which networks its nodes exchange, and how.
 
-    `groups` lists the networks (`G`, the generator, and `D`, the discriminator) that are sent
+    `bundles` lists the networks (`G`, the generator, and `D`, the discriminator) that are sent
     together. Receivers are chosen separately for each group. So `(("G", "D"),)` sends both networks
     to the same neighbors, `(("G",), ("D",))` sends them independently, and `()` sends nothing. An
     empty group, `((),)`, sends generated images instead. See the thesis, section 4.1.2.
     """
 
     name: str
-    groups: tuple[tuple[Net, ...], ...] = ()
+    bundles: tuple[tuple[Net, ...], ...] = ()
     merging: Merging = "average"
     """The rule for merging arrivals. Sum-weights and pairwise rules need one joint group."""
     swapped: tuple[Net, ...] = ()
@@ -177,7 +177,7 @@ class Algorithm:
         """
         if self.has_coordinator:
             return "split" if self.is_split else "federated"
-        if not self.groups:
+        if not self.bundles:
             return "pooled" if self.is_pooled else "alone"
         if self.swapped or self.asks:
             return "swap" if self.swapped else "feedback"
@@ -204,7 +204,7 @@ class Algorithm:
         with.
         """
         special = {
-            "apart": len(self.groups) > 1,
+            "apart": len(self.bundles) > 1,
             "own draw": self.has_own_draw,
             "own mixer": self.has_own_mixer,
             "asynchronous": bool(self.staleness),
@@ -231,7 +231,7 @@ class Algorithm:
         """The built-in algorithm whose tuned defaults this one takes."""
         if not is_own(self.name):
             return self.name
-        return "gossip-ind" if len(self.groups) > 1 else "gossip"
+        return "gossip-ind" if len(self.bundles) > 1 else "gossip"
 
     @property
     def has_own_period(self) -> bool:
@@ -240,13 +240,13 @@ class Algorithm:
 
     @property
     def own_drawn(self) -> tuple[tuple[Net, ...], ...]:
-        """The entries of `groups` whose receivers a custom function chooses: all or none."""
-        return self.groups if self.has_own_draw else ()
+        """The entries of `bundles` whose receivers a custom function chooses: all or none."""
+        return self.bundles if self.has_own_draw else ()
 
     @property
     def mixed(self) -> tuple[Net, ...]:
         """The networks (`G`, `D`) that nodes average with those of other nodes."""
-        return tuple(net for nets in self.groups for net in nets)
+        return tuple(net for nets in self.bundles for net in nets)
 
     @property
     def shared(self) -> tuple[Net, ...]:
@@ -255,7 +255,7 @@ class Algorithm:
         This also covers the vote on the best networks after training, and initializing a node that
         joins late. A draw of the user's that chooses apart may mean to keep discriminators local.
         """
-        if self.has_own_draw and len(self.groups) > 1 and is_own(self.name):
+        if self.has_own_draw and len(self.bundles) > 1 and is_own(self.name):
             return ("G",)
         return self.mixed if self.family == "average" else NETS
 
@@ -324,13 +324,13 @@ class Algorithm:
         return config.swap.every if net in self.swapped else config.swap.average_every
 
     def due(self, round_: int, config: RunConfig) -> tuple[tuple[Net, ...], ...]:
-        """Returns the entries of `groups` that are sent after round `round_`, counted from 1."""
+        """Returns the entries of `bundles` that are sent after round `round_`, counted from 1."""
         is_due = round_ >= self.rounds_alone(config) and round_ % self.period("G", config) == 0
-        return self.groups if is_due else ()
+        return self.bundles if is_due else ()
 
     def sends_apart(self, config: RunConfig) -> bool:
         """Returns whether a node sends generator and discriminator to different neighbors."""
-        return len(self.groups) > 1
+        return len(self.bundles) > 1
 
     def swaps_due(self, round_: int, config: RunConfig) -> tuple[Net, ...]:
         """Returns the networks that neighbors swap with each other after round `round_`."""
@@ -356,12 +356,12 @@ class Algorithm:
         return config.codec.feedback and net not in self.swapped
 
     @property
-    def last_step_groups(self) -> tuple[tuple[Net, ...], ...]:
-        """The groups of networks that `final=average` averages across nodes after training.
+    def last_step_bundles(self) -> tuple[tuple[Net, ...], ...]:
+        """The bundles of networks that `final=average` averages across nodes after training.
 
         If the algorithm itself exchanges nothing, both networks form one group.
         """
-        return self.groups or (NETS,)
+        return self.bundles or (NETS,)
 
     def weighting(
         self, config: ExchangeConfig, samples: int | None = None
@@ -389,7 +389,7 @@ class Algorithm:
     @property
     def may_count_samples(self) -> bool:
         """Whether peers average both networks jointly, which allows weighting by image count."""
-        is_joint = self.merging == "average" and self.groups == (("G", "D"),)
+        is_joint = self.merging == "average" and self.bundles == (("G", "D"),)
         return is_joint and not self.has_coordinator
 
     @property
@@ -444,11 +444,11 @@ class Algorithm:
 
 def _drawn(name: str, draw: Callable[[own.Exchange], list[str]]) -> Algorithm:
     """Returns a variant of `gossip` in which the function `draw` chooses a node's receivers."""
-    return Algorithm(name=name, groups=(NETS,), own=OwnCode(own.Algorithm(draw), name))
+    return Algorithm(name=name, bundles=(NETS,), own=OwnCode(own.Algorithm(draw), name))
 
 
 _ASGD: Final = Algorithm(
-    name="asgd", groups=(NETS,), has_coordinator=True, staleness="delay", usual_period=1
+    name="asgd", bundles=(NETS,), has_coordinator=True, staleness="delay", usual_period=1
 )
 
 ALGORITHMS = {
@@ -456,18 +456,18 @@ ALGORITHMS = {
     for algorithm in (
         Algorithm(name="standalone"),
         Algorithm(name="centralised", is_pooled=True),
-        Algorithm(name="gossip", groups=(("G", "D"),)),
-        Algorithm(name="gossip-ind", groups=(("G",), ("D",))),
-        Algorithm(name="gossip-sites", groups=(("G",),), usual_period=24),
-        Algorithm(name="gossip-swap", groups=(("G",),), swapped=("D",), usual_period=1),
-        Algorithm(name="gossip-feedback", groups=(("G",),), asks=True, usual_period=5),
-        Algorithm(name="gossip-samples", groups=((),), merging="keep"),
-        Algorithm(name="gosgd", groups=(("G", "D"),), merging="sum-weights"),
-        Algorithm(name="push-sum", groups=(("G", "D"),), merging="push-sum"),
-        Algorithm(name="ad-psgd", groups=(("G", "D"),), merging="pairwise"),
+        Algorithm(name="gossip", bundles=(("G", "D"),)),
+        Algorithm(name="gossip-ind", bundles=(("G",), ("D",))),
+        Algorithm(name="gossip-sites", bundles=(("G",),), usual_period=24),
+        Algorithm(name="gossip-swap", bundles=(("G",),), swapped=("D",), usual_period=1),
+        Algorithm(name="gossip-feedback", bundles=(("G",),), asks=True, usual_period=5),
+        Algorithm(name="gossip-samples", bundles=((),), merging="keep"),
+        Algorithm(name="gosgd", bundles=(("G", "D"),), merging="sum-weights"),
+        Algorithm(name="push-sum", bundles=(("G", "D"),), merging="push-sum"),
+        Algorithm(name="ad-psgd", bundles=(("G", "D"),), merging="pairwise"),
         _drawn("gossipgrad", rotation),
         _drawn("braintorrent", gathering),
-        Algorithm(name="fl-gan", groups=(("G", "D"),), has_coordinator=True),
+        Algorithm(name="fl-gan", bundles=(("G", "D"),), has_coordinator=True),
         _ASGD,
         replace(_ASGD, name="adacomp", staleness="parameter", usual_sparse="top:0.01"),
         Algorithm(name="md-gan", has_coordinator=True, is_split=True),

@@ -84,7 +84,7 @@ def allowance(steps: float) -> float:
 
 
 class Guard:
-    """Judges the arrivals of one node, for one group of networks."""
+    """Judges the arrivals of one node, for one bundle of networks."""
 
     STATE: ClassVar = {"from": "_from", "step": "_step", "partners": "_partners"}
 

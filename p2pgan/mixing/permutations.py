@@ -20,17 +20,17 @@ class Permutations:
 
     Args:
         first: each node's neighbors as indices, in the order of the overlay's nodes.
-        groups: the number of groups of networks that travel apart.
+        bundles: the number of bundles of networks that travel apart.
     Raises:
         OverlayError: if the overlay has no permutation without fixed points, and needs one.
     """
 
     def __init__(
-        self, first: Mapping[str, Sequence[int]], seed: int, groups: int, *, fixed_points: bool
+        self, first: Mapping[str, Sequence[int]], seed: int, bundles: int, *, fixed_points: bool
     ) -> None:
-        self._first, self._seed, self._groups = _Graph(first), seed, groups
+        self._first, self._seed, self._bundles = _Graph(first), seed, bundles
         rng = stream(seed, EVERYONE, "draws")
-        self._next = partial(self._first.draw, groups, rng, fixed_points=fixed_points)
+        self._next = partial(self._first.draw, bundles, rng, fixed_points=fixed_points)
         self._drawn = [self._next()]
         self._seen: Neighbors | None = None
         self._graph = self._first
@@ -45,7 +45,7 @@ class Permutations:
             self._seen, self._graph = overlay, self._graph_of(overlay)
         graph = self._graph
         if node not in graph.places:
-            return [(node, node)] * self._groups
+            return [(node, node)] * self._bundles
         while graph is self._first and len(self._drawn) < round:
             self._drawn.append(self._next())
         is_first = graph is self._first
@@ -63,7 +63,7 @@ class Permutations:
     def _draw_anew(self, graph: _Graph, round: int) -> NDArray[np.int32]:
         """Draws on a changed overlay, which may have no permutation without fixed points."""
         rng = stream(self._seed, f"{EVERYONE} {round}", "draws")
-        return graph.draw(self._groups, rng, fixed_points=True)
+        return graph.draw(self._bundles, rng, fixed_points=True)
 
 
 class _Graph:
@@ -76,12 +76,12 @@ class _Graph:
         return all({self.nodes[peer] for peer in row} == {*overlay[node]} for node, row in rows)
 
     def draw(
-        self, groups: int, rng: np.random.Generator, *, fixed_points: bool
+        self, bundles: int, rng: np.random.Generator, *, fixed_points: bool
     ) -> NDArray[np.int32]:
         """Returns the senders and the receivers of all nodes, `(groups, 2, nodes)`."""
         arrivals: Arrivals = ()
         ends = []
-        for _ in range(groups):
+        for _ in range(bundles):
             arrivals = permutation(fixed_points=fixed_points, taken=arrivals)(self._around, rng)
             senders = [sources[0] if sources else node for node, sources in enumerate(arrivals)]
             ends.append([senders, np.argsort(senders)])

@@ -366,7 +366,7 @@ class MachineInputs(NamedTuple):
 def neighbors_of(plan: Plan, overlay: Overlay, node: str) -> tuple[str, ...]:
     """Returns the nodes that a node connects to, in the run's order."""
     if not plan.system.hubs:
-        exchanges = plan.algorithm.groups or plan.config.final != "none"
+        exchanges = plan.algorithm.bundles or plan.config.final != "none"
         return overlay.neighbors(node) if exchanges else ()
     if node == COORDINATOR:
         return plan.nodes

@@ -188,7 +188,7 @@ def _exchanging(
         iterations=plan.config.iterations,
         exchange_every=plan.exchange_every,
         exchange=algorithm.traits.trade,
-        groups=algorithm.groups,
+        bundles=algorithm.bundles,
         net_bytes={net: codec.bytes for net, codec in plan.codecs.items()},
         images_bytes=plan.images_bytes,
         rounds_alone=plan.rounds_alone,
@@ -228,7 +228,7 @@ def _with_saving(settings: PeerSettings, plan: Plan, place: NodePlace) -> PeerSe
         state=resumption.sealed.machine if resumption is not None else b"",
         is_again=resumption is not None,
         is_fresh=place.is_fresh,
-        is_site=bool(plan.images_told and plan.algorithm.groups),
+        is_site=bool(plan.images_told and plan.algorithm.bundles),
         inherits=daemon.inherit,
         earlier_iterations=plan.earlier_iterations,
     )
@@ -328,7 +328,7 @@ def _last_step(
         is_exact = has_exact_mean(plan)
         return LastStepSettings(
             name="average",
-            groups=(plan.algorithm.shared,) if is_exact else plan.algorithm.last_step_groups,
+            bundles=(plan.algorithm.shared,) if is_exact else plan.algorithm.last_step_bundles,
             around=around,
             rounds=0 if is_exact else plan.rehearsed_rounds,
             is_exact=is_exact,
@@ -342,7 +342,7 @@ def _last_step(
     schedule = Schedule(plan.rehearsed_rounds)
     return LastStepSettings(
         name="agree",
-        groups=(plan.algorithm.shared,),
+        bundles=(plan.algorithm.shared,),
         around=around,
         rounds=schedule.rounds,
         voter=Voter(node),

@@ -410,10 +410,10 @@ class Differences:
     def __init__(self, plan: Plan, check: Inspection) -> None:
         """Starts without copies. `check` is applied to received weights once they are decoded."""
         self._check = check
-        self._copies = {nets: plan.copies(nets) for nets in plan.algorithm.groups}
+        self._copies = {nets: plan.copies(nets) for nets in plan.algorithm.bundles}
         self._bare_bytes = {
             nets: None if plan.sparse else sum(plan.codecs[net].bytes for net in nets)
-            for nets in plan.algorithm.groups
+            for nets in plan.algorithm.bundles
         }
         self._waiting: dict[tuple[str, Nets], Decoded] = {}
         """The latest message of each sender, until it is mixed."""

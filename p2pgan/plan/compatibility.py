@@ -196,7 +196,7 @@ def _of_robust_rules(run: Choices) -> Conflicts:
 def _of_weights(run: Choices) -> Conflicts:
     config = run.config
     if config.exchange.weighting == "samples":
-        if run.family != "average" or len(run.algorithm.groups) > 1:
+        if run.family != "average" or len(run.algorithm.bundles) > 1:
             why = f"this key applies to `gossip`, not to `{run.algorithm.name}`"
             hint = "with a coordinator, set `fl.weighting`" if run.family == "federated" else ""
             yield Conflict("exchange.weighting", why, hint=hint)

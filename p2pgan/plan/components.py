@@ -159,8 +159,8 @@ class Feature(NamedTuple):
 
 def features(run: Choices) -> list[Feature]:
     """Returns the features that a run has."""
-    groups = _of_algorithm, _of_engine, _of_training, _of_exchange, _of_defense, _of_coordinator
-    return [feature for group in groups for feature in group(run)]
+    bundles = _of_algorithm, _of_engine, _of_training, _of_exchange, _of_defense, _of_coordinator
+    return [feature for group in bundles for feature in group(run)]
 
 
 def _of_algorithm(run: Choices) -> Iterator[Feature]:

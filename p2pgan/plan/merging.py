@@ -70,9 +70,9 @@ def has_exact_mean(plan: Plan) -> bool:
 
 
 def guards_of(plan: Plan, own: Mapping[Net, Tensor]) -> dict[tuple[Net, ...], Guard]:
-    """Builds a node's guard for each group of networks that travel together, if it has guards."""
-    groups = plan.algorithm.groups if plan.is_guarded or push_guard(plan) != "off" else ()
-    return {nets: Guard(trained_values(plan.model, own, nets)) for nets in groups}
+    """Builds a node's guard for each bundle of networks that travel together, if it has guards."""
+    bundles = plan.algorithm.bundles if plan.is_guarded or push_guard(plan) != "off" else ()
+    return {nets: Guard(trained_values(plan.model, own, nets)) for nets in bundles}
 
 
 def has_clocks(plan: Plan) -> bool:
@@ -229,12 +229,12 @@ class OwnHooks:
         self._overlay: Adjacency | None = None
 
     def draw(self, order: Draw, own: Mapping[Net, Tensor]) -> Drawn:
-        """Returns the receivers and the message of each group of networks, if the user's code
+        """Returns the receivers and the message of each bundle of networks, if the user's code
         chooses them. `own` holds the node's networks."""
         exchange, messages, scene = self._plan.own_exchange, self._plan.own_messages, order.scene
         us, now, state = self._node, self._overlay_at(scene), self.state
         receivers, payloads = [], []
-        for nets in order.groups:
+        for nets in order.bundles:
             peers: Sequence[str] = scene.ready
             if self._plan.algorithm.has_own_draw:
                 peers = exchange.targets(us, state, scene.round, nets, scene.ready, now)

@@ -434,8 +434,8 @@ class Plan(ABC):
     def permutations(self) -> Permutations:
         """Draws the senders and receivers of a run whose algorithm `permutes`."""
         first = dict(zip(self.nodes, self.overlay.neighbor_indices(), strict=True))
-        groups, fixed_points = len(self.algorithm.groups), self.config.exchange.fixed_points
-        return Permutations(first, self.config.seed, groups, fixed_points=fixed_points)
+        bundles, fixed_points = len(self.algorithm.bundles), self.config.exchange.fixed_points
+        return Permutations(first, self.config.seed, bundles, fixed_points=fixed_points)
 
     @property
     def sends_apart(self) -> bool:

@@ -430,7 +430,7 @@ def _for_mixture(resolved: Resolved) -> dict[str, Any]:
     if _conflicts(changed) and not is_own:
         return {}
     # Averaging spreads each site's statistics to all nodes.
-    if algorithm(changed.algorithm).groups:
+    if algorithm(changed.algorithm).bundles:
         values["final"] = "average"
     if changed.train.conditional and not config.classes:
         names = run.class_names() if is_own else list(DIGITS)

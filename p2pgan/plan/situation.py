@@ -115,7 +115,7 @@ class Situation:
             "no plain averaging": not chosen.traits.is_tuned,
             "averaging coordinator": chosen.is_federated,
             "peers": bool(chosen.mixed) and not chosen.has_coordinator,
-            "alone": not chosen.groups and not chosen.has_coordinator,
+            "alone": not chosen.bundles and not chosen.has_coordinator,
             "partners for all": config.overlay == "complete" and self.nodes != 1,
             "may pair": is_gossip and self._may_pair and not chosen.has_own_draw,
             "pairs": config.exchange.draw == "pairs" and chosen.family == "average",

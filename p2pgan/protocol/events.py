@@ -147,7 +147,7 @@ class Drawn(WorkDone, frozen=True, kw_only=True):
     PAYLOAD = "payloads"
 
     receivers: tuple[tuple[str, ...], ...]
-    """The peers for each group of networks; no entry at all without a user's draw."""
+    """The peers for each bundle of networks; no entry at all without a user's draw."""
     payloads: tuple[bytes, ...] = ()
     """The message for each group; empty bytes stand for the networks."""
 

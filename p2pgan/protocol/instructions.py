@@ -101,7 +101,7 @@ class Scene(Value, frozen=True, kw_only=True):
 class Draw(Instruction, frozen=True, kw_only=True):
     """Call a user's `draw` and `send` for each of these groups of networks, then report `Drawn`."""
 
-    groups: tuple[Nets, ...]
+    bundles: tuple[Nets, ...]
     scene: Scene
 
 

@@ -422,7 +422,7 @@ class Standing(_Message, frozen=True, kw_only=True, tag="standing"):
     """How far a paired node is, for a neighbor that doubts another's claim."""
 
     progress: Annotated[tuple[Count, ...], msgspec.Meta(max_length=MAX_NETS)]
-    """The progress of each group of networks."""
+    """The progress of each bundle of networks."""
     used_s: Seconds = 0.0
     asks: bool = False
     """Whether the sender wants the receiver's `Standing`."""

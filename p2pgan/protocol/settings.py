@@ -291,8 +291,8 @@ class LastStepSettings:
     """The settings of the last step, in which nodes merge their models after training."""
 
     name: Literal["agree", "average"]
-    groups: tuple[Nets, ...]
-    """The groups of networks that are sent together as one vector."""
+    bundles: tuple[Nets, ...]
+    """The bundles of networks that are sent together as one vector."""
     around: Mapping[str, frozenset[str]]
     """The overlay: the neighbors of every node of the run, this one included."""
     rounds: int
@@ -407,7 +407,7 @@ Adjacency = Mapping[str, tuple[str, ...]]
 """The neighbors of every node."""
 
 _PartnerOf = Callable[[str, int, int], str | None]
-"""Returns a node's partner, if it has one, in a round and for the index of a group of networks."""
+"""Returns a node's partner, if it has one, in a round and for the index of a bundle of networks."""
 
 _EndsOf = Callable[[Mapping[str, Collection[str]] | None, str, int], Sequence[tuple[str, str]]]
 """Returns a node's sender and receiver for each group of networks, on an overlay and in a round."""
@@ -431,8 +431,8 @@ class OwnSettings:
 class PeerSettings(NodeSettings):
     """The protocol settings of a node in a gossip run, which has no coordinator."""
 
-    groups: tuple[Nets, ...]
-    """The groups of networks that are sent together, each to its own random receivers. No groups
+    bundles: tuple[Nets, ...]
+    """The bundles of networks that are sent together, each to its own random receivers. No groups
     means no exchange. An empty group stands for generated images.
     """
     net_bytes: Mapping[Net, int]
@@ -501,10 +501,10 @@ class PeerSettings(NodeSettings):
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)
-        groups = set(self.groups)
+        bundles = set(self.bundles)
         if self.last_step:
-            groups.update(self.last_step.groups)
-        for group in groups:
+            bundles.update(self.last_step.bundles)
+        for group in bundles:
             total = self.bytes_of(group)
             if not 0 < total <= MAX_VECTOR_BYTES or total % NET_WORD_BYTES:
                 raise _wrong(
@@ -514,9 +514,9 @@ class PeerSettings(NodeSettings):
         is_whole = self.exchange in ("push", "images") and not (
             self.weighting and self.weighting.travels
         )
-        if not is_whole and len(self.groups) != 1:
+        if not is_whole and len(self.bundles) != 1:
             raise _wrong(
-                "exactly one group of networks for this exchange strategy", f"{self.groups}"
+                "exactly one bundle of networks for this exchange strategy", f"{self.bundles}"
             )
 
     def targets(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
@@ -541,8 +541,8 @@ class PeerSettings(NodeSettings):
     def gift_nets(self) -> Nets:
         """The networks whose weights a joining node gets. Networks that nodes keep private are left
         out."""
-        may_keep_local = len(self.groups) == 1 or bool(self.own and self.own.draws)
-        return self.groups[0] if self.exchange == "push" and may_keep_local else NETS
+        may_keep_local = len(self.bundles) == 1 or bool(self.own and self.own.draws)
+        return self.bundles[0] if self.exchange == "push" and may_keep_local else NETS
 
     def groups_for(self, purpose: Purpose) -> tuple[Nets, ...]:
         """Returns the combinations of networks that a peer may send for this `purpose`.
@@ -560,11 +560,11 @@ class PeerSettings(NodeSettings):
             return (self.swap.nets,) if self.swap is not None else ()
         step = self.last_step
         if any(purpose in purposes for purposes in PURPOSES.values()):
-            return self.groups if purpose in PURPOSES[self.exchange] else ()
+            return self.bundles if purpose in PURPOSES[self.exchange] else ()
         if step and self.has_last_mean:
-            return step.groups if purpose in ("average", "adopt") else ()
+            return step.bundles if purpose in ("average", "adopt") else ()
         averages = step is not None and step.voter is None
-        return step.groups if step and averages == (purpose == "average") else ()
+        return step.bundles if step and averages == (purpose == "average") else ()
 
     def bytes_of(self, nets: Nets) -> int:
         """Returns the size in bytes of the encoded `nets`, or of the sent images if `nets` is
@@ -575,15 +575,15 @@ class PeerSettings(NodeSettings):
         """Checks the header of data arriving from a peer, and returns the size that
         it must have."""
         purpose, common = chunk.purpose, self.common
-        groups = self.groups_for(purpose)
-        size = self.bytes_of(chunk.nets) if chunk.nets in groups else 0
+        bundles = self.groups_for(purpose)
+        size = self.bytes_of(chunk.nets) if chunk.nets in bundles else 0
         if self.last_step and size and purpose == "result":
             size = self.last_step.result_bytes
         if self.encoded_max and purpose == "mix":
             size = min(chunk.total_bytes, self.encoded_max)
         expected = Expected(
             purpose,
-            groups,
+            bundles,
             common.bytes if common and purpose == "sums" else size,
             origins=self._origins(link, chunk),
             has_weight=self.is_weighted(purpose),

@@ -193,8 +193,8 @@ def _table_warnings(plan: LoadedPlan) -> Iterator[str]:
 
 def _final_traffic(plan: LoadedPlan) -> str:
     """Returns the words on what a node sends in the averaging after training."""
-    groups = plan.algorithm.last_step_groups
-    whole = bytes_text(sum(plan.codecs[net].bytes for nets in groups for net in nets))
+    bundles = plan.algorithm.last_step_bundles
+    whole = bytes_text(sum(plan.codecs[net].bytes for nets in bundles for net in nets))
     if plan.is_paired:
         return f", and at the end about twice {whole} for the mean of all nodes"
     return f", and at the end {whole} in each of the rounds that make all nodes agree"

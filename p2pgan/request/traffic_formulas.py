@@ -255,7 +255,7 @@ def _gossip(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
     pushes = pushes or (rule.traits.carries_weights and config.exchange.draw == "auto")
     each = _periods(made, rule.period("G", config)) * (config.exchange.fanout if pushes else 1)
     size = _exchanged_bytes(config, rule.mixed)
-    most = Prediction(messages=each * len(rule.groups), payload_bytes=each * size, is_most=True)
+    most = Prediction(messages=each * len(rule.bundles), payload_bytes=each * size, is_most=True)
     return {rule.traits.purpose or "mix": most}
 
 

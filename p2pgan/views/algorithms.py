@@ -27,7 +27,7 @@ APART: Final[Sequence[tuple[Net, ...]]] = [("G",), ("D",)]
 class LogTraits(NamedTuple):
     """The traits of an algorithm that matter for reading its log. The defaults are gossip's."""
 
-    groups: Sequence[tuple[Net, ...]] = (NETS,)
+    bundles: Sequence[tuple[Net, ...]] = (NETS,)
     """The networks that are mixed together."""
     unmixed: str = ""
     """For an algorithm that mixes no networks, a clause that says what it does instead."""
@@ -42,10 +42,10 @@ class LogTraits(NamedTuple):
 
 LOG_TRAITS: Final[Mapping[str, LogTraits]] = {
     "gossip": LogTraits(),
-    "gossip-ind": LogTraits(groups=APART),
-    "gossip-sites": LogTraits(groups=[("G",)]),
-    "gossip-swap": LogTraits(groups=[("G",)]),
-    "gossip-feedback": LogTraits(groups=[("G",)]),
+    "gossip-ind": LogTraits(bundles=APART),
+    "gossip-sites": LogTraits(bundles=[("G",)]),
+    "gossip-swap": LogTraits(bundles=[("G",)]),
+    "gossip-feedback": LogTraits(bundles=[("G",)]),
     "gossip-samples": LogTraits(unmixed="whose nodes send images"),
     "fl-gan": LogTraits(has_coordinator=True),
     **dict.fromkeys(

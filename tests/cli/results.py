@@ -2,11 +2,11 @@
 
 from typer.testing import CliRunner
 
-from p2pgan.cli.group import group
+from p2pgan.cli.command_set import command_set
 from p2pgan.cli.sample import sample
 from p2pgan.cli.score import score
 
-app = group("")
+app = command_set("")
 app.command()(sample)
 app.command()(score)
 

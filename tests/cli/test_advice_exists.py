@@ -35,7 +35,7 @@ COMMAND_LINE = re.compile(
 
 OTHER_PROGRAMS = ("hf download", "tensorboard ", "python -m ", "pip install", "`ulimit ", "`jq ")
 OTHER_OPTIONS = {
-    "cli/group.py": {"--lr", "--learning-rate", "--epochs"},
+    "cli/command_set.py": {"--lr", "--learning-rate", "--epochs"},
     "comparison/cluster/engines.py": {
         "--name",
         "--all",

@@ -59,7 +59,7 @@ class Node:
         settings = PeerSettings(
             identity=identity,
             neighbors=neighbors,
-            groups=(("G", "D"),),
+            bundles=(("G", "D"),),
             net_bytes={"G": 12_000, "D": 2_000},
             draw=self._next,
             **{**fields, **changes},

@@ -27,7 +27,7 @@ def matrices(value, neighbors, config, seed=0):
     """`W` of each network at one exchange in lockstep; identity where nothing is exchanged."""
     draw, stream = value.draw(config, lockstep=True), np.random.default_rng(seed)
     by_net = {net: np.eye(len(neighbors)) for net in NETS}
-    for group in value.groups:
+    for group in value.bundles:
         rows = mixing_rows(draw(neighbors, stream))
         w_NN = rows.w_MN[rows.row_of_N].toarray()
         by_net |= dict.fromkeys(group, w_NN)
@@ -56,7 +56,7 @@ def test_names():
 def test_no_network_is_exchanged_twice(name):
     """Where discriminators judge the images of neighbors, and in `gossip-sites`, they stay."""
     value = algorithm(name)
-    nets = [net for group in (*value.groups, value.swapped) for net in group]
+    nets = [net for group in (*value.bundles, value.swapped) for net in group]
     assert len(nets) == len(set(nets))
     assert set(nets) in ({"G", "D"}, {"G"} if value.asks or name == "gossip-sites" else set())
 
@@ -144,7 +144,7 @@ def test_who_makes_a_mean_of_whole_networks():
 @pytest.mark.parametrize("name", ["gosgd", "push-sum", "ad-psgd"])
 def test_what_has_weights_or_pairs_is_one_group(name):
     value = algorithm(name)
-    assert value.groups == (("G", "D"),)
+    assert value.bundles == (("G", "D"),)
     assert value.merging != "average"
 
 

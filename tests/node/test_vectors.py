@@ -51,8 +51,8 @@ def test_each_network_is_found_in_what_came(format_, beta1):
     experiment = experiment_of(
         format_, exchange=ExchangeConfig(moments="travel"), train=TrainConfig(beta1=beta1)
     )
-    groups = (NETS, ("D",))
-    for nets in groups:
+    bundles = (NETS, ("D",))
+    for nets in bundles:
         arrival = sent(experiment, nets)
         assert len(arrival.data) == sum(experiment.codecs[net].bytes for net in nets)
         for net in nets:

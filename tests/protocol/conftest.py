@@ -44,7 +44,7 @@ def last_step_of(name, edges, *, rounds):
     return (
         lambda node: LastStepSettings(
             name=name,
-            groups=JOINT,  # type: ignore[arg-type]
+            bundles=JOINT,  # type: ignore[arg-type]
             around=around,
             result_bytes=20,
             rounds=3 * rounds if agrees else rounds,

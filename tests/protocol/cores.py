@@ -17,7 +17,7 @@ def new_core():
         PeerSettings(
             identity=Identity(node="A", run="run", architecture="same", boot="boot"),
             neighbors=PEERS,
-            groups=(),
+            bundles=(),
             net_bytes={"G": 8, "D": 4},
             iterations=1,
             exchange_every=1,
@@ -36,7 +36,7 @@ class Node:
     """The core, links and exchanges of a node `A`, whose neighbors are played by the test."""
 
     def __init__(self, peers="BC", **choices):
-        usual = {"groups": (("G", "D"),), "iterations": 1000, "exchange_every": 10, "draw": list}
+        usual = {"bundles": (("G", "D"),), "iterations": 1000, "exchange_every": 10, "draw": list}
         self.settings = PeerSettings(
             identity=Identity(node="A", run="run", architecture="same", boot="boot"),
             neighbors=tuple(peers),

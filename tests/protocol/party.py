@@ -113,16 +113,16 @@ def _answer(peer, frames):
 class Party:
     """Machines and the queues between them."""
 
-    def __init__(self, edges, *, groups=JOINT, seed=0, overrides=None, **common):
+    def __init__(self, edges, *, bundles=JOINT, seed=0, overrides=None, **common):
         self._reset(seed)
         for node in sorted({node for edge in edges for node in edge}):
             neighbors = sorted({a if b == node else b for a, b in edges if node in (a, b)})
             choices = {**common, **(overrides or {}).get(node, {})}
             if "last_step" in choices:  # each node has its own book
                 choices["last_step"] = choices["last_step"](node)
-            self.add(node, neighbors, groups=groups, **choices)
+            self.add(node, neighbors, bundles=bundles, **choices)
 
-    def add(self, node, neighbors, *, groups=JOINT, **choices):
+    def add(self, node, neighbors, *, bundles=JOINT, **choices):
         """Somebody comes who has not started yet; or comes again, as another process."""
         identity = Identity(
             node=node,
@@ -140,7 +140,7 @@ class Party:
         settings = PeerSettings(
             identity=identity,
             neighbors=tuple(neighbors),
-            groups=groups,
+            bundles=bundles,
             **{**defaults, **choices},
         )
         self.members[node] = Member(settings)

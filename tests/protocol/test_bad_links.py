@@ -287,7 +287,7 @@ rubbish = st.sampled_from(["malformed", "digest", "order", "begun", "repeated", 
 def test_rubbish_costs_a_bounded_log(party_of, talk):
     """`MAX_FAULTS` lines and a refusal in a minute, whatever is said, and however often it calls
     again."""
-    party = party_of(PAIR, groups=(("G", "D"),), iterations=10_000)
+    party = party_of(PAIR, bundles=(("G", "D"),), iterations=10_000)
     party.work_s = {do.Train: 1e9}
     party.start("A")
     for counter, (kind, pause_s) in enumerate(talk, 1):

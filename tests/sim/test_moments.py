@@ -115,7 +115,7 @@ def by_hand(algorithm, moments):
             for node, z in zip(nodes, next(latents).z_NBZ.double(), strict=True):
                 node.step("G", softplus(-node.judged(node.generated(z))).mean())
         arrivals = ()
-        for group in experiment.algorithm.groups:
+        for group in experiment.algorithm.bundles:
             draw = experiment.algorithm.draw(config.exchange, lockstep=True, taken=arrivals)
             arrivals = draw(experiment.overlay.neighbor_indices(), rng)
             for net in group:

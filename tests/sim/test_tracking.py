@@ -52,7 +52,7 @@ def by_hand(algorithm, proximal):
                 else:
                     cohort.vectors[net].add_(corrections[net])
         arrivals = ()
-        for group in experiment.algorithm.groups:
+        for group in experiment.algorithm.bundles:
             draw = experiment.algorithm.draw(config.exchange, lockstep=True, taken=arrivals)
             arrivals = draw(experiment.overlay.neighbor_indices(), rng)
             for net in group:

@@ -17,7 +17,7 @@ def test_traits_are_those_of_the_algorithm(name):
     assert traits.workers_generate == (algorithm.family != "split")
     assert bool(traits.unmixed) == bool(algorithm.kinds & {"split", "images", "asynchronous"})
     if algorithm.mixed and name in LOG_TRAITS:
-        assert tuple(traits.groups) == algorithm.groups
+        assert tuple(traits.bundles) == algorithm.bundles
 
 
 @pytest.mark.parametrize("name", ["own-ring-0123", None, ["fl-gan"]])
@@ -26,14 +26,14 @@ def test_any_other_name_reads_as_gossip(name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("groups", [(("G",), ("D",)), (("G",),)])
-def test_the_log_tells_the_groups_of_a_new_row(groups, monkeypatch, tmp_path):
-    monkeypatch.setitem(ALGORITHMS, "new", Algorithm(name="new", groups=groups))
+@pytest.mark.parametrize("bundles", [(("G",), ("D",)), (("G",),)])
+def test_the_log_tells_the_groups_of_a_new_row(bundles, monkeypatch, tmp_path):
+    monkeypatch.setitem(ALGORITHMS, "new", Algorithm(name="new", bundles=bundles))
     run = p2pgan.simulate(
         algorithm="new", nodes=3, iterations=4, exchange_every=1, defaults="plain", out=tmp_path,
         exchange={"fixed_points": False}, score={"every": 0, "samples": 20, "final_samples": 0},
         progress=False,
     )  # fmt: skip
     found = mixing_of(RunDirectory(run.path))
-    assert tuple(one.nets for one in found) == groups
+    assert tuple(one.nets for one in found) == bundles
     assert all(one.gap > 0.1 for one in found)

@@ -70,7 +70,7 @@ def _gossip(**choices: Any) -> NodeSettings:
         exchange_every=2,
         net_bytes={"G": NET_BYTES, "D": NET_BYTES},
         draw=lambda ready: ready[:1],
-        **{"groups": PAIR, "iterations": 10**6, **choices},
+        **{"bundles": PAIR, "iterations": 10**6, **choices},
     )
 
 
@@ -93,7 +93,7 @@ def _watched() -> NodeSettings:
 
 def _averaging(**choices: Any) -> NodeSettings:
     around = {node: frozenset({"A", *PEERS} - {node}) for node in ("A", *PEERS)}
-    last = LastStepSettings(name="average", groups=PAIR, around=around, rounds=3, result_bytes=20)
+    last = LastStepSettings(name="average", bundles=PAIR, around=around, rounds=3, result_bytes=20)
     return _gossip(last_step=last, **choices)
 
 
@@ -105,7 +105,7 @@ def _swaps() -> NodeSettings:
     swap = SwapSettings(
         nets=("D",), every=1, average_every=1, wait_s=10.0, order=lambda trail, around: around
     )
-    return _gossip(exchange="swap", swap=swap, groups=(("G",),))
+    return _gossip(exchange="swap", swap=swap, bundles=(("G",),))
 
 
 PACKED_BYTES: Final = 2 * NET_BYTES

@@ -26,7 +26,7 @@ def server_defaults(config: RunConfig, given: Collection[str]) -> dict[str, Any]
     if not (is_group(overlay) or _are_apart(map(overlay.address, overlay.nodes))):
         return {}
     chosen = algorithm(config.algorithm)
-    works_together = (chosen.groups or chosen.has_coordinator) and not config.allow_disconnected
+    works_together = (chosen.bundles or chosen.has_coordinator) and not config.allow_disconnected
     may_wait = works_together and "daemon.wait_s" not in given
     values = _SLOW_LINKS | ({"daemon.start_wait_s": START_WAIT_S} if may_wait else {})
     return _open(values, config, given)

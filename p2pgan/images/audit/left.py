@@ -114,7 +114,7 @@ def _in_full(what: str, family: str) -> str:
 
 def _groups(run: Run) -> tuple[tuple[str, ...], ...]:
     return (
-        algorithm(run.config.algorithm).groups
+        algorithm(run.config.algorithm).bundles
         if run.config.algorithm in ALGORITHMS
         else (("G", "D"),)
     )

@@ -106,7 +106,7 @@ def read_arrays(rules: Rules, path: Path) -> tuple[list[ArrayPart], Counter[str]
     ends = {name: ends_of(array, f"`{name}` in {path}") for name, array in ordered.items()}
     splits, notes = [], list[str]()
     for name, part in zip(images, parts, strict=True):
-        labels, groups, masks = (beside(part, kinds) for kinds in (LABELS, GROUPS, MASKS))
+        labels, patient_ids, masks = (beside(part, kinds) for kinds in (LABELS, GROUPS, MASKS))
         if labels and not masks and arrays[labels].ndim > 2:
             labels, masks = None, labels
         count, shape = len(arrays[name]), arrays[name].shape
@@ -132,7 +132,7 @@ def read_arrays(rules: Rules, path: Path) -> tuple[list[ArrayPart], Counter[str]
                 scaled_part(rules, ordered[name], (lowest, highest), f"`{name}` in {path}"),
                 labels=named,
                 masks=arrays[masks] if masks else None,
-                groups=label_names(arrays, groups, count, path) if groups else (),
+                patient_ids=label_names(arrays, patient_ids, count, path) if patient_ids else (),
                 is_test=part in TESTS if len(parts) > 1 else None,
             )
         )

@@ -48,7 +48,7 @@ _SEARCHED_MAX: Final = 1000
 
 
 def copied_tests(
-    path: Path | str, found: FittedImages, groups: Sequence[str], say: Say
+    path: Path | str, found: FittedImages, patient_ids: Sequence[str], say: Say
 ) -> list[int]:
     """Returns the places of the marked test images to leave out as copies of training images.
 
@@ -65,7 +65,7 @@ def copied_tests(
     copies: list[int] = np.flatnonzero(is_copy).tolist()
     name = found.files[copies[0]].path
     some = f"{len(copies):,} of {is_test.sum():,} test images, such as `{name}`,"
-    units = {groups[place] or place for place in np.flatnonzero(is_test & ~is_copy).tolist()}
+    units = {patient_ids[place] or place for place in np.flatnonzero(is_test & ~is_copy).tolist()}
     # To hold out others in their place would let one image change several training images.
     if rules.is_private and len(units) < TEST_MIN:
         say(f"warning: {some} are {COPIES}; `site.split=none` holds out others")
@@ -108,7 +108,7 @@ def with_near_copies(found: FittedImages, is_test: Flags, say: Say) -> Flags:
     return is_test | is_copy
 
 
-def with_copies_joined(found: FittedImages, groups: Sequence[str], say: Say) -> list[str]:
+def with_copies_joined(found: FittedImages, patient_ids: Sequence[str], say: Say) -> list[str]:
     """Returns each image's group, where all groups that show the same pictures have one name.
 
     An image without a group counts as a group of its own, and gets a name only if it has copies.
@@ -116,8 +116,8 @@ def with_copies_joined(found: FittedImages, groups: Sequence[str], say: Say) -> 
     """
     rules = found.rules
     if rules.least == 1 or rules.is_private:
-        return [*groups]
-    units = [group or place for place, group in enumerate(groups)]
+        return [*patient_ids]
+    units = [group or place for place, group in enumerate(patient_ids)]
     pictures = defaultdict[str | int, set[bytes]](set)
     for unit, picture in zip(units, _pictures(found), strict=True):
         pictures[unit].add(picture)
@@ -134,7 +134,7 @@ def with_copies_joined(found: FittedImages, groups: Sequence[str], say: Say) -> 
             f"{len(copies):,} images, such as `{name}`, are copies of others, and count as no "
             "further patients (`site.min_patients`)"
         )
-    return [names.get(unit, group) for unit, group in zip(units, groups, strict=True)]
+    return [names.get(unit, group) for unit, group in zip(units, patient_ids, strict=True)]
 
 
 def _pictures(found: FittedImages) -> list[bytes]:

@@ -279,7 +279,7 @@ def fitted_arrays(
         geometries += own
         notes += [one + other for one, other in zip(scaling, fitting, strict=True)]
         for place in range(len(part.images)):
-            group = part.groups[place] if part.groups else ""
+            group = part.patient_ids[place] if part.patient_ids else ""
             label = part.labels[place] if part.labels else ""
             inside = (group or str(place),)
             files.append(ImageEntry(inside, (0, 0, 0), label, part.is_test, (group,), group))

@@ -144,7 +144,7 @@ class OwnImages:
     dataset: Dataset
     classes: tuple[str, ...]
     """Names of the classes, by label; empty if there are none."""
-    groups: Sequence[str] = ()
+    patient_ids: Sequence[str] = ()
     """The patient of each training image and then of each test image; empty where it is unknown."""
     choices: Mapping[str, str] = field(default_factory=dict)
     """How the `patients` and the `tests` were found, for the reading plan."""
@@ -229,22 +229,22 @@ def _parted(
         raise too_few(path, len(found.files))
     names = wanted.classes or _sorted({file.label for file in found.files})
     places = {name: place for place, name in enumerate(names)}
-    groups = patients.grouped(path, found, wanted.together, say)
-    wanted = replace(wanted, together=groups.together)
+    patient_ids = patients.grouped(path, found, wanted.together, say)
+    wanted = replace(wanted, together=patient_ids.together)
     rules, name = wanted.rules, "held-out"
     if rules.least > 1:  # each limit spares other patients, and so has its own record
         name += f"-{rules.least}{'-pooled' * rules.keeps_small}"
     ledger = None if kept is None or wanted.is_shared else kept / name
-    if copies := copied_tests(path, found, groups.names, say):
-        found, groups = found.without({COPIES: copies}), groups.without({*copies})
-    if shared := patients.shared_tests(found, groups, say):
+    if copies := copied_tests(path, found, patient_ids.names, say):
+        found, patient_ids = found.without({COPIES: copies}), patient_ids.without({*copies})
+    if shared := patients.shared_tests(found, patient_ids, say):
         found = found.without({"test images of training patients": shared})
-        groups = groups.without({*shared})
+        patient_ids = patient_ids.without({*shared})
     labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
-    joined = with_copies_joined(found, groups.names, say)
-    whole = [""] * len(labels) if groups.is_divided else joined
+    joined = with_copies_joined(found, patient_ids.names, say)
+    whole = [""] * len(labels) if patient_ids.is_divided else joined
     (is_test, origin), remarks = held_out(found, wanted, whole, ledger, say), found.remarks
-    patients.tell(groups, is_test.tolist(), say)
+    patients.tell(patient_ids, is_test.tolist(), say)
     needs_tests = rules.least == 1 or len({*found.digests}) < IMAGES_MIN
     has_only_copies = needs_tests and wanted.together == "none" and not is_test.any()
     if has_only_copies and wanted.is_shared and not rules.is_private:
@@ -272,17 +272,20 @@ def _parted(
         each = [group or f"/{n}" for n, group in enumerate(joined)]
         numbers = np.unique(each, return_inverse=True)[1]
         dataset = replace(
-            dataset, patients=numbers[~is_test], test_patients=numbers[is_test], unit=groups.unit
+            dataset,
+            patients=numbers[~is_test],
+            test_patients=numbers[is_test],
+            unit=patient_ids.unit,
         )
     if not wanted.is_shared:
         _say_found(dataset, names, say)
     for line in remarks:
         say(line)
-    ordered = [groups.names[n] for n in np.argsort(is_test, kind="stable")]
+    ordered = [patient_ids.names[n] for n in np.argsort(is_test, kind="stable")]
     dataset = with_enough_tests(dataset, say)
     repeats = len(dataset.test_images) - cut
     ordered += ordered[:repeats]
-    choices = {"patients": groups.text, "tests": origin}
+    choices = {"patients": patient_ids.text, "tests": origin}
     return OwnImages(
         dataset,
         names,
@@ -475,7 +478,7 @@ def fitted_parts(
         raise DataError(
             message=message, at=str(path), hint="store the patients in an array `groups`"
         )
-    if wanted.together not in ("none", "auto") and not all(part.groups for part in parts):
+    if wanted.together not in ("none", "auto") and not all(part.patient_ids for part in parts):
         raise DataError(
             message=f"`site.together = {wanted.together}` needs an array `groups`, but there is "
             "none",

@@ -208,12 +208,12 @@ def _ending(files: Sequence[ImageEntry], names: Sequence[str]) -> str:
 def _counts(rules: Rules, files: Sequence[ImageEntry], names: Sequence[str]) -> Counter[str]:
     """Counts the groups of the training images, in each class that the limit holds for."""
     by_class, has_marks = rules.spares_classes, rules.split != "none"
-    groups = {
+    patient_ids = {
         (file.label * by_class, name or place)
         for place, (file, name) in enumerate(zip(files, names, strict=True))
         if not (has_marks and file.is_test)
     }
-    return Counter(label for label, _ in groups)
+    return Counter(label for label, _ in patient_ids)
 
 
 def _divided(rules: Rules, files: Sequence[ImageEntry], names: Sequence[str]) -> set[str]:
@@ -224,10 +224,12 @@ def _divided(rules: Rules, files: Sequence[ImageEntry], names: Sequence[str]) ->
     return {name for name, own in sides.items() if name and len(own) > 1}
 
 
-def shared_tests(found: FittedImages, groups: Groups, say: Say) -> list[int]:
+def shared_tests(found: FittedImages, patient_ids: Groups, say: Say) -> list[int]:
     """Returns the places of the marked test images to leave out, as their patient is trained on."""
-    both = set() if groups.is_divided else _divided(found.rules, found.files, groups.names)
-    pairs = enumerate(zip(found.files, groups.names, strict=True))
+    both = (
+        set() if patient_ids.is_divided else _divided(found.rules, found.files, patient_ids.names)
+    )
+    pairs = enumerate(zip(found.files, patient_ids.names, strict=True))
     if places := [place for place, (file, name) in pairs if file.is_test and name in both]:
         say(
             f"left out: {len(places):,} test images of {len(both):,} patients or volumes that are "
@@ -291,13 +293,13 @@ def _source(file: ImageEntry, name: str, together: str) -> str:
     return "file names" if name != plain(file.inside[-1]) else ""
 
 
-def tell(groups: Groups, is_test: Sequence[bool], say: Say) -> None:
+def tell(patient_ids: Groups, is_test: Sequence[bool], say: Say) -> None:
     """Tells the user what the split really keeps together."""
-    if groups.together == "none":
+    if patient_ids.together == "none":
         return
-    sizes = Counter(filter(None, groups.names))
-    tested = Counter(name for name, each in zip(groups.names, is_test, strict=True) if each)
-    unknown = groups.sources.count("")
+    sizes = Counter(filter(None, patient_ids.names))
+    tested = Counter(name for name, each in zip(patient_ids.names, is_test, strict=True) if each)
+    unknown = patient_ids.sources.count("")
     if both := sorted(name for name, count in tested.items() if count < sizes[name]):
         say(
             "warning: a duplicate, or a lack of patients to spare for tests, divides "
@@ -306,13 +308,13 @@ def tell(groups: Groups, is_test: Sequence[bool], say: Say) -> None:
         )
     elif max(sizes.values(), default=0) < 2:
         say("no two images belong to one patient or volume (`site.together`)")
-    elif groups.together == "file":
+    elif patient_ids.together == "file":
         say(f"the images of each of {len(sizes):,} files are on one side of the split")
     elif not unknown:
         say(f"the images of each of {len(sizes):,} patients stay together")
-    if unknown and groups.together != "file":
+    if unknown and patient_ids.together != "file":
         say(
-            f"warning: {unknown:,} of {len(groups.names):,} images have no patient id, so a "
+            f"warning: {unknown:,} of {len(patient_ids.names):,} images have no patient id, so a "
             "patient with several files may be in both training and tests; `--labels FILE` or "
             "`site.together` names the patients"
         )

@@ -359,7 +359,7 @@ def check_classes(rules: Rules, place: Path | Sequence[ArrayPart]) -> None:
         check_not_patients(source)
         names, has_ids = source.names, all(file.patient for file in source.files)
     else:
-        names, has_ids = tuple(_labels(source)), all(part.groups for part in source.parts)
+        names, has_ids = tuple(_labels(source)), all(part.patient_ids for part in source.parts)
     if are_known_people(names) and not has_ids and rules.together in ("auto", "file"):
         raise ChoiceError(
             message=f"cannot tell whether the labels {names_text(names, 3)} are patients or "

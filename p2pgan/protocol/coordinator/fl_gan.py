@@ -303,9 +303,9 @@ class FlGanWorker(WorkerMachine):
     def admit(self, link: Link, chunk: Chunk) -> int:
         """Checks that arriving data is the coordinator's model for a valid round.
         Returns its size."""
-        groups = [MODEL_NETS] if self._is_coordinator(link) else []
+        bundles = [MODEL_NETS] if self._is_coordinator(link) else []
         rounds = range(1, self._settings.rounds + 1)
-        expected = Expected("model", groups, self._system.model_bytes, rounds=rounds)
+        expected = Expected("model", bundles, self._system.model_bytes, rounds=rounds)
         return check_header(link.peer, chunk, expected)
 
     def _iterations_of(self, round_: int) -> int:

@@ -275,7 +275,7 @@ class Ending:
         settings, trade, step = self._settings, self._trade, self._step
         if isinstance(trade, FreshPairs):
             return trade.problems(rounds, step.lead if isinstance(step, LastMean) else None)
-        if not (settings.groups and trade.neighborhood.links and self._pace.is_out_of_time):
+        if not (settings.bundles and trade.neighborhood.links and self._pace.is_out_of_time):
             return []
         # Gifts and shared statistics count as sent too, but only a whole round is pushed.
         has_no_round = iterations < settings.exchange_every and step is None
@@ -431,7 +431,7 @@ class _EndingInRounds(Ending):
             self._has_waited = step.is_wait_over()
         elif name != ROUND_TIMER or phase is not Phase.CONCLUDING:
             super().fired(name, phase)
-        elif step.may_wait() and any(map(self._trade.exchanges.is_sending, step.settings.groups)):
+        elif step.may_wait() and any(map(self._trade.exchanges.is_sending, step.settings.bundles)):
             self._set_round_timer()
         else:
             self._is_due = True

@@ -43,7 +43,7 @@ _LATE_ROUNDS, _LATE_ROUNDS_MAX = 12, 96
 after several have been given up, since a single chunk may take that long."""
 
 Key = tuple[str, int]
-"""A neighbor, and the index of a group of networks."""
+"""A neighbor, and the index of a bundle of networks."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -61,7 +61,7 @@ class _Transfer:
 
 @dataclass(slots=True)
 class _Link:
-    """What a node knows of its transfers with one neighbor, for one group of networks."""
+    """What a node knows of its transfers with one neighbor, for one bundle of networks."""
 
     transfers_s: tuple[float, ...] = ()
     """The times of the last two transfers from it. One slow transfer may be an accident."""
@@ -184,7 +184,7 @@ _BACKOFF_MAX: Final = 32
 
 @dataclass(slots=True)
 class _Partner:
-    """What a node knows of its meetings with one neighbor, for one group of networks."""
+    """What a node knows of its meetings with one neighbor, for one bundle of networks."""
 
     offer: Offer | None = None
     """The latest that it has sent."""
@@ -197,7 +197,7 @@ class _Partner:
 class FreshPairs(SharedWork):
     """The exchange strategy in which pairs of neighbors wait for each other, and average.
 
-    Invariant: a node waits for at most one partner for each group of networks.
+    Invariant: a node waits for at most one partner for each bundle of networks.
     """
 
     __slots__ = ("_awaited", "_has_missed", "_pairing", "_partners", "_repeat_s", "_since_s",
@@ -410,7 +410,7 @@ class FreshPairs(SharedWork):
     def _meet(self, key: Key) -> None:
         """Sends the networks to a partner that has come, unless one of the two is busy."""
         (peer, group), partner, settings = key, self._partners[key], self.settings
-        offer, nets = partner.offer, settings.groups[group]
+        offer, nets = partner.offer, settings.bundles[group]
         self._close_offer(key)
         if offer is not None:
             self._pace.met(offer.iterations)
@@ -436,7 +436,7 @@ class FreshPairs(SharedWork):
             self._set_timer()
 
     def _key(self, vector: Arrival | Outgoing) -> Key:
-        return vector.peer, self.settings.groups.index(vector.nets)
+        return vector.peer, self.settings.bundles.index(vector.nets)
 
     def unwanted(self, arrival: Arrival) -> str:
         key = self._key(arrival)

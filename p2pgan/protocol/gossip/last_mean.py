@@ -295,7 +295,7 @@ class LastMean:
         nodes = min(self._is_sound + sum(child.nodes for child in children), len(self._members))
         shares = _shares.listed(self._composition)
         if not parent:
-            (nets,) = self.settings.groups
+            (nets,) = self.settings.bundles
             own = Arrival(peer=us, exchange="", nets=nets, round=round, data=b"", purpose="adopt")
             self._hold(replace(own, origin=us, number=nodes, shares=shares))
         elif self._weight > _NEGLIGIBLE:
@@ -391,7 +391,7 @@ class LastMean:
         return self._exchanges.is_moving(peer, self._sent[peer] + self._transfer_s)
 
     def _send(self, peer: str, parcel: Parcel, round: int) -> None:
-        (nets,) = self.settings.groups
+        (nets,) = self.settings.bundles
         self._exchanges.send(peer, nets, round=round, parcel=parcel)
         self._sent[peer] = self._core.now
 

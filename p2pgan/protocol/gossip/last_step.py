@@ -263,7 +263,7 @@ class LastStep:
             self._say_trained(ready[self.round % len(ready)], sorted(self._trained))
         if self.settings.voter is None:
             peers: Sequence[str] = ()
-            for nets in self.settings.groups:
+            for nets in self.settings.bundles:
                 peers = self._draw(ready, peers) if ready else ()
                 for peer in peers:
                     candidate = Parcel(purpose="average")
@@ -294,7 +294,7 @@ class LastStep:
             self._send(peer, Parcel(purpose="adopt", origin=origin, data=data), round)
 
     def _send(self, peer: str, candidate: Parcel, round: int) -> None:
-        (nets,) = self.settings.groups
+        (nets,) = self.settings.bundles
         self._exchanges.send(peer, nets, round=round, parcel=candidate)
 
     def choice(self) -> Arrival | None:

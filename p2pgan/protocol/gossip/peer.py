@@ -127,7 +127,7 @@ class PeerMachine(Machine):
 
     def _gather(self) -> None:
         settings = self._settings
-        sends = settings.groups or settings.last_step
+        sends = settings.bundles or settings.last_step
         is_settled = self._neighborhood.is_settled() and not self._gifts.is_wanted
         if not sends or settings.wait_s <= 0 or is_settled:
             self._begin()
@@ -342,14 +342,14 @@ class PeerMachine(Machine):
     def _exchange(self) -> None:
         """Sends this node's networks to neighbors after a round, and merges theirs when it can."""
         self._has_exchanged, ready = True, self._neighborhood.ready()
-        if self._settings.groups and not self._reason:
+        if self._settings.bundles and not self._reason:
             self._lonely_rounds += not ready
             if self._trade.is_due(ready, is_news=self._trained.is_news):
                 own, view = self._settings.own, self._trade.own_view
                 if own and (own.draws or own.sends) and view:  # it may block, so it runs as a job
                     self._enter(Cause.TRAINED)
                     scene = view.scene(self._next_round(), ready)
-                    self._core.emit(do.Draw(groups=self._settings.groups, scene=scene))
+                    self._core.emit(do.Draw(bundles=self._settings.bundles, scene=scene))
                     return
                 self._trade.send(ready, self._next_round())
         self._mix_or_wait()
@@ -362,9 +362,9 @@ class PeerMachine(Machine):
 
     def _drawn(self, event: ev.Drawn) -> None:
         """Goes on with the receivers and the messages that a user's code has chosen."""
-        groups = self._settings.groups
-        self._trade.own_receivers = dict(zip(groups, event.receivers, strict=False))
-        self._trade.own_payloads = dict(zip(groups, event.payloads, strict=False))
+        bundles = self._settings.bundles
+        self._trade.own_receivers = dict(zip(bundles, event.receivers, strict=False))
+        self._trade.own_payloads = dict(zip(bundles, event.payloads, strict=False))
         ready = self._neighborhood.ready()
         if not self._reason and self._trade.is_due(ready, is_news=self._trained.is_news):
             self._trade.send(ready, self._next_round())

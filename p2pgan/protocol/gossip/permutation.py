@@ -93,7 +93,7 @@ class Permutation(Strategy):
         self._round, self._since_s = round, self.core.now
         view, us = self.core.view, self.core.us.node
         ends = self.settings.permutation(view.neighbors if view else None, us, self._turn)
-        for nets, (sender, receiver) in zip(self.settings.groups, ends, strict=True):
+        for nets, (sender, receiver) in zip(self.settings.bundles, ends, strict=True):
             came = self.exchanges.inbox.get((sender, nets, "mix"))
             if sender != us and (came is None or came.number < self._turn):
                 self._awaited.append((sender, nets))
@@ -221,7 +221,7 @@ class Permutation(Strategy):
 
     def lost(self, peer: str) -> None:
         self._neighbors.pop(peer, None)
-        for nets in self.settings.groups:
+        for nets in self.settings.bundles:
             self._sent.pop((peer, nets), None)
         self._go_on()
 

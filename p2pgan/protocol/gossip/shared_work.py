@@ -315,11 +315,11 @@ class SharedWork(Strategy):
         self._pace = pace
         self.round = 0
         """The round of the node's latest meeting."""
-        self.progress = [0] * len(settings.groups)
-        """The progress of each group of networks."""
+        self.progress = [0] * len(settings.bundles)
+        """The progress of each bundle of networks."""
         self.lag = Lag()
         """How the first group, which has the generator, keeps up."""
-        self._unmerged = [0] * len(settings.groups)
+        self._unmerged = [0] * len(settings.bundles)
         """The meetings that were due since each group's last merge."""
         self._work = self._alone = 0
         """The node's own training that counts, and that since its last merge which does not."""

@@ -91,7 +91,7 @@ class Strategy(ABC):
         self.neighborhood, self.exchanges = neighborhood, exchanges
         self.own_view = OwnView(core, settings.own.overlay) if settings.own else None
         self.own_receivers: Mapping[Nets, Sequence[str]] = {}
-        """The peers that a user's draw has chosen for each group of networks in this round."""
+        """The peers that a user's draw has chosen for each bundle of networks in this round."""
         self.own_payloads: Mapping[Nets, bytes] = {}
         """The message that a user's `send` has made of each group in this round."""
 
@@ -275,12 +275,12 @@ class Push(Strategy):
         super().__init__(core, settings, neighborhood, exchanges)
         self._slow_until = 0
         """The first round in which the node's link no longer counts as slow."""
-        self._lanes = {nets: Lanes(exchanges) for nets in settings.groups if settings.is_paced}
+        self._lanes = {nets: Lanes(exchanges) for nets in settings.bundles if settings.is_paced}
 
     def send(self, ready: Sequence[str], round: int) -> None:
         rule, slow_s = self.settings.weighting, self.settings.slow_transfer_s
         peers: Sequence[str] = ()
-        for nets in self.settings.groups:
+        for nets in self.settings.bundles:
             if lanes := self._lanes.get(nets):
                 lanes.end_round()
             if slow_s is not None and self._is_sending(nets, for_s=slow_s):
@@ -326,7 +326,7 @@ class ImagePush(Push):
     def send(self, ready: Sequence[str], round: int) -> None:
         if round < self.settings.rounds_alone:
             return
-        for nets in self.settings.groups:
+        for nets in self.settings.bundles:
             for peer in self.drawn(ready):
                 self.exchanges.send(peer, nets, round=round, parcel=Parcel(purpose="images"))
 
@@ -353,7 +353,7 @@ _UNTRIED_MAX: Final = 2
 
 
 class Lanes:
-    """Knows which links have room for a push of one group of networks."""
+    """Knows which links have room for a push of one bundle of networks."""
 
     def __init__(self, exchanges: Exchanges) -> None:
         self._exchanges = exchanges
@@ -475,7 +475,7 @@ class Pairs(Strategy):
             self._ask(ready, round)
 
     def _ask(self, ready: Sequence[str], round: int) -> None:
-        (nets,) = self.settings.groups
+        (nets,) = self.settings.bundles
         for peer in self.drawn(ready)[:1]:
             parcel = Parcel(purpose="pair")
             exchange = self.exchanges.send(peer, nets, round=round, parcel=parcel)
@@ -614,7 +614,7 @@ class PushSum(Strategy):
         peers = self.drawn(free) if free else ()
         if not peers or not self._rule.may_give(len(peers)):
             return
-        (nets,) = self.settings.groups
+        (nets,) = self.settings.bundles
         weight = self._rule.give(len(peers))
         for peer in peers:
             parcel = Parcel(purpose="mass", weight=weight)

@@ -147,7 +147,7 @@ class Exchanges:
         self._begun: list[str] = []
         """Vectors sent since the last validation."""
         self._latest: dict[Nets, tuple[str, float]] = {}
-        """The id and the time of the latest transfer of each group of networks."""
+        """The id and the time of the latest transfer of each bundle of networks."""
         self._moved_s: dict[str, float] = {}
         """When a transfer to or from each peer last made progress."""
 

@@ -235,7 +235,7 @@ class Expected(NamedTuple):
     """The header values that an incoming transfer must have. A field that is `None` allows any."""
 
     purpose: Purpose
-    groups: Container[Nets]
+    bundles: Container[Nets]
     """The networks that it may carry; empty: no such vector is taken."""
     total_bytes: int
     origins: Container[str] = ("",)
@@ -251,7 +251,7 @@ class Expected(NamedTuple):
 def check_header(peer: str, chunk: Chunk, expected: Expected) -> int:
     """Raises `VectorError` unless a chunk's header matches `expected`. Returns
     the required size."""
-    if chunk.purpose != expected.purpose or chunk.nets not in expected.groups:
+    if chunk.purpose != expected.purpose or chunk.nets not in expected.bundles:
         raise _refusal("nets", peer, chunk)
     if chunk.origin not in expected.origins:
         raise _refusal("origin", peer, chunk)

@@ -159,8 +159,8 @@ class NodewiseExchange:
         self._own_states, self._memories = own_states, own_states.of_mixers
         self._copies: dict[tuple[Sequence[Net], int], Copies] | None = None
         if plan.sparse:
-            groups, nodes = plan.algorithm.groups, range(len(plan.nodes))
-            self._copies = {(nets, i): plan.copies(nets) for nets in groups for i in nodes}
+            bundles, nodes = plan.algorithm.bundles, range(len(plan.nodes))
+            self._copies = {(nets, i): plan.copies(nets) for nets in bundles for i in nodes}
         self.sizes: dict[Sequence[Net], dict[tuple[str, str], int]] = {}
         """Bytes of the last sparse or custom messages, by group, sender and receiver."""
         self._values: dict[tuple[Net, int], Mapping[str, float]] = {}

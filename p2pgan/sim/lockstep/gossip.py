@@ -1,6 +1,6 @@
 """The lockstep engine of gossip and FL-GAN: all nodes train a round, then exchange and mix.
 
-A round is one call of the cohort and, per group of networks, one product `W X`. Draws, rules and
+A round is one call of the cohort and, per bundle of networks, one product `W X`. Draws, rules and
 the training step are those of the daemons. The same code runs on one rank or several.
 
 Shape letters: N nodes, O nodes of this rank, P parameters, E exchanged values, K metrics, C
@@ -406,13 +406,13 @@ class Lockstep(Simulation):
 
     def _average(self) -> None:
         """Runs rounds of averaging without training, until all nodes' networks are nearly equal."""
-        groups = self.plan.algorithm.last_step_groups
+        bundles = self.plan.algorithm.last_step_bundles
         with self._timed("exchange_s"):
             rounds = self._rehearsed(last_step.averaging_rounds)
         for round_ in range(1, rounds + 1):
             self.last_rounds = round_
             with self._timed("exchange_s"):
-                exchanges = [(self._exchange_log(nets), self._exchange(nets)) for nets in groups]
+                exchanges = [(self._exchange_log(nets), self._exchange(nets)) for nets in bundles]
                 self.cohort.scored.copy_(self.cohort.vectors["G"])  # scored after an interrupt
             self._end_last_round([(log, self._entries(log, heard)) for log, heard in exchanges])
 
@@ -513,14 +513,17 @@ class Lockstep(Simulation):
         if weights and self._diverged and (total := sum(weights.get(i, 0) for i in self._sound)):
             weights = {i: share / total for i, share in weights.items() if i not in self._diverged}
         algorithm, config = self.plan.algorithm, self.plan.config
-        groups, swapped = algorithm.due(self.round, config), algorithm.swaps_due(self.round, config)
+        bundles, swapped = (
+            algorithm.due(self.round, config),
+            algorithm.swaps_due(self.round, config),
+        )
         with self._timed("exchange_s"):
             if algorithm.own is not None:
                 own_O2 = np.array([*zip(losses.g, losses.d, strict=True)], dtype=np.float64)
                 self._own_states.losses_N2 = self.rank.gather(own_O2)
-            self._silent = self._without_news() if groups else frozenset()
+            self._silent = self._without_news() if bundles else frozenset()
             self._round.end(self.iterations - iterations_before)
-            exchanges = [(nets, self._exchange(nets, weights)) for nets in groups]
+            exchanges = [(nets, self._exchange(nets, weights)) for nets in bundles]
             sources = self._swap(swapped) if swapped else ()
             if mean_P is not None:
                 self._follow(mean_P, self.iterations - iterations_before)
@@ -645,11 +648,11 @@ class Lockstep(Simulation):
             states = [*map(self._own_states.of, range(self.rank.nodes))]
             drawn = self.plan.own_exchange.arrivals(self.round, nets, states)
         elif self.plan.is_paired and not self.last_rounds:
-            partner_of, group = self.plan.pairings.first.partner, algorithm.groups.index(nets)
+            partner_of, group = self.plan.pairings.first.partner, algorithm.bundles.index(nets)
             partners = (partner_of(node, self.round, group) for node in self.plan.nodes)
             drawn = [[] if partner is None else [self._index[partner]] for partner in partners]
         else:
-            if self.plan.sends_apart and nets == algorithm.groups[1]:
+            if self.plan.sends_apart and nets == algorithm.bundles[1]:
                 exchange = self.plan.config.exchange
                 draw = algorithm.draw(exchange, lockstep=True, taken=self._drawn)
             drawn = self._drawn = draw(self.plan.overlay.neighbor_indices(), self._rng)

@@ -104,7 +104,7 @@ class Guards:
         """Returns the verdicts of all nodes on each of their senders."""
         ids, group, first = (
             self._plan.nodes,
-            self._plan.algorithm.groups.index(nets),
+            self._plan.algorithm.bundles.index(nets),
             self._rank.own.start,
         )
         own_OS2 = np.zeros((len(self._rank.own), max(1, *map(len, arrivals)), 2))
@@ -154,7 +154,7 @@ class Guards:
         return () if self._pushes == "names" else self._suspicions[node].named
 
     def merged(self, nets: tuple[Net, ...], arrivals: Arrivals) -> None:
-        group = self._plan.algorithm.groups.index(nets)
+        group = self._plan.algorithm.bundles.index(nets)
         for guards, node in zip(self._guards, self._rank.own, strict=True):
             if arrivals[node]:
                 guards[group].merged()

@@ -168,7 +168,7 @@ LEAST_SHARE: Final = 1e-6
 TOLD: Final = (*FOLLOWED, schema.Consensus, schema.FaultInjected, schema.Averaged, schema.Agreed)
 """The record types that concern mixing."""
 
-GROUPS: Final = {name: traits.groups for name, traits in LOG_TRAITS.items() if not traits.unmixed}
+BUNDLES: Final = {name: traits.bundles for name, traits in LOG_TRAITS.items() if not traits.unmixed}
 UNMIXED: Final = {name: traits.unmixed for name, traits in LOG_TRAITS.items() if traits.unmixed}
 
 TRAINING: Final = range(1, sys.maxsize)
@@ -314,25 +314,25 @@ def _check(config: Mapping[str, Any], at: str) -> None:
             )
 
 
-def _logged_groups(log: Log) -> Sequence[tuple[Net, ...]]:
+def _logged_bundles(log: Log) -> Sequence[tuple[Net, ...]]:
     """Finds out from the log whether generator and discriminator are sent together or separately.
 
     Returns one tuple of networks for each group that is sent together. It is needed for algorithms
-    that `GROUPS` does not list, such as a user's own.
+    that `BUNDLES` does not list, such as a user's own.
     """
     merges = (record.body for record in skimmed(log) if isinstance(record.body, schema.VectorMixed))
-    groups = {tuple(merge.nets) for merge in merges if merge.purpose is None}
-    return [group for group in APART if group in groups] or [NETS]
+    bundles = {tuple(merge.nets) for merge in merges if merge.purpose is None}
+    return [group for group in APART if group in bundles] or [NETS]
 
 
 def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[MixingMode]:
-    """Yields the replay settings for each group of networks that is sent together.
+    """Yields the replay settings for each bundle of networks that is sent together.
 
     Groups that contain none of `nets` are skipped. `begun` is the log's `run_started` record.
     """
     assert isinstance(begun.body, schema.RunStarted)
     algorithm = begun.body.config["algorithm"]
-    for group in GROUPS.get(algorithm) or _logged_groups(log):
+    for group in BUNDLES.get(algorithm) or _logged_bundles(log):
         if not {*group}.isdisjoint(nets):
             yield MixingMode(
                 nets=group,
@@ -495,9 +495,9 @@ LOOKS_MAX: Final = 12
 _IDEALLY: Final = "if all averaged with all their neighbors in every round"
 
 
-def mixing_text(groups: Sequence[Mixing]) -> str:
-    """Formats analyses of weight averaging for the terminal, one section for each of `groups`."""
-    return "\n\n\n".join("\n\n".join(_parts(mixing)) for mixing in groups)
+def mixing_text(bundles: Sequence[Mixing]) -> str:
+    """Formats analyses of weight averaging for the terminal, one section for each of `bundles`."""
+    return "\n\n\n".join("\n\n".join(_parts(mixing)) for mixing in bundles)
 
 
 def _parts(mixing: Mixing) -> Iterator[str]:

@@ -101,7 +101,7 @@ def test_classes_and_groups_have_names(tmp_path):
     )
     ((part,), passed_over) = read_arrays(Rules(), path)
     assert part.labels == ["covid", "normal", "normal", "covid", "covid", "covid"]
-    assert part.groups == list("aabbcc")
+    assert part.patient_ids == list("aabbcc")
     assert list(passed_over) == ["`ages`"]
 
 

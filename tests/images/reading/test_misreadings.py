@@ -166,7 +166,7 @@ def test_the_slices_with_one_tcga_barcode_are_one_patient(tmp_path):
         picture(
             tmp_path / f"TCGA_CS_494{number % 4}_{number}.png", photo(np.random.default_rng(number))
         )
-    assert len({*read(tmp_path, min_patients=1)[0].groups}) == 4
+    assert len({*read(tmp_path, min_patients=1)[0].patient_ids}) == 4
 
 
 @pytest.mark.parametrize(

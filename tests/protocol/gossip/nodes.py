@@ -80,7 +80,7 @@ class Summing(Node):
         super().__init__(peers)
         step = LastStepSettings(
             name="average",
-            groups=self.settings.groups,
+            bundles=self.settings.bundles,
             around=dict.fromkeys(members, frozenset()),
             rounds=1,
             result_bytes=20,

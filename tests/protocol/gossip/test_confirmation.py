@@ -30,7 +30,7 @@ class Voting(Node):
         around, self.members = dict.fromkeys(members, frozenset()), members
         step = LastStepSettings(
             name="average",
-            groups=(),
+            bundles=(),
             around=around,
             rounds=1,
             result_bytes=20,

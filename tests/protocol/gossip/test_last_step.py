@@ -27,11 +27,13 @@ def pairs(party):
 
 
 @pytest.mark.parametrize("edges", [PAIR, RING, PATH, COMPLETE], ids=["pair", "ring", "path", "all"])
-@pytest.mark.parametrize("groups", [(("G", "D"),), (("G",), ("D",)), ()], ids=["both", "each", "-"])
+@pytest.mark.parametrize(
+    "bundles", [(("G", "D"),), (("G",), ("D",)), ()], ids=["both", "each", "-"]
+)
 @pytest.mark.parametrize("seed", range(3))
-def test_all_adopt_one_pair(party_of, last_step, edges, groups, seed):
+def test_all_adopt_one_pair(party_of, last_step, edges, bundles, seed):
     step = last_step("agree", edges, rounds=12)
-    party = party_of(edges, groups=groups, seed=seed, last_step=step)
+    party = party_of(edges, bundles=bundles, seed=seed, last_step=step)
     before = dict(zip(party.members, pairs(party), strict=True))
     party.start()
     party.settle()

@@ -22,7 +22,7 @@ def pace_of(node, **more):
         iterations=10**9,
         exchange_every=PERIOD,
         limit_s=1e6,
-        groups=(),
+        bundles=(),
         net_bytes={},
         draw=list,
         pairing=lambda overlay: None,

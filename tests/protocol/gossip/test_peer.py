@@ -48,7 +48,7 @@ def test_a_run_ends_in_good_order(party_of, edges, seed):
 
 
 def test_groups_draw_their_own_targets(party_of, independent):
-    party = party_of(COMPLETE, groups=independent, iterations=40)
+    party = party_of(COMPLETE, bundles=independent, iterations=40)
     party.start()
     party.settle()
     party.check_accounts()
@@ -61,7 +61,7 @@ def test_groups_draw_their_own_targets(party_of, independent):
 
 
 def test_without_groups_nobody_waits_or_sends(party_of):
-    party = party_of(PAIR, groups=())
+    party = party_of(PAIR, bundles=())
     party.start("A")
     party.settle()
     assert party.members["A"].close.reason == "finished"
@@ -609,6 +609,8 @@ def test_a_site_does_not_resume_without_its_neighbors(party_of, is_site, reason)
 
 
 def test_training_ends_early_when_the_scores_stop_improving(party_of):
-    party, a = training(party_of, groups=(), iterations=40, patience=2, is_scored=lambda done: True)
+    party, a = training(
+        party_of, bundles=(), iterations=40, patience=2, is_scored=lambda done: True
+    )
     party.settle(until=lambda: a.close is not None)
     assert a.kinds("node_stopped") == [{"reason": "finished", "iterations": 6, "rounds": 3}]

@@ -101,12 +101,12 @@ def test_who_was_lied_to_is_heard_all_the_same(party_of, exchange):
 @pytest.mark.parametrize("exchange", ["mass", "pair"])
 def test_one_weight_or_pair_is_of_one_group(party_of, independent, exchange):
     with pytest.raises(LocalProtocolError, match="one group"):
-        party_of(PAIR, groups=independent, exchange=exchange)
+        party_of(PAIR, bundles=independent, exchange=exchange)
 
 
 def test_images_are_sent_in_the_place_of_networks_from_some_round_on(party_of):
     party = party_of(
-        PAIR, groups=((),), exchange="images", images_bytes=len(IMAGES), rounds_alone=2
+        PAIR, bundles=((),), exchange="images", images_bytes=len(IMAGES), rounds_alone=2
     )
     party.start()
     party.settle()
@@ -123,7 +123,7 @@ def test_images_are_sent_in_the_place_of_networks_from_some_round_on(party_of):
 def test_images_are_refused_where_others_are_due(party_of):
     images = {"exchange": "images", "images_bytes": len(IMAGES)}
     for other in ({"exchange": "push"}, {"images_bytes": 2 * len(IMAGES)}):
-        party = party_of(PAIR, groups=((),), overrides={"A": images, "B": images | other})
+        party = party_of(PAIR, bundles=((),), overrides={"A": images, "B": images | other})
         party.start()
         party.settle()
         reasons = {f["reason"] for node, f in party.logged("vector_dropped") if node == "B"}

@@ -30,7 +30,7 @@ class Swapping(Party):
 
     def __init__(self, edges, **common):
         choices = {"iterations": 40, "exchange_every": 1, **common}
-        super().__init__(edges, groups=(("G",),), exchange="swap", swap=self._swap(), **choices)
+        super().__init__(edges, bundles=(("G",),), exchange="swap", swap=self._swap(), **choices)
         self.work_s[do.Train] = 1.0
         self.born = {}
         """By the life that each discriminator began with, the number in it."""
@@ -265,7 +265,7 @@ def waiting():
     swap = SwapSettings(
         nets=("D",), every=1, average_every=2, wait_s=WAIT_S, order=lambda trail, peers: peers
     )
-    node = Node(groups=(("G",),), exchange="swap", swap=swap)
+    node = Node(bundles=(("G",),), exchange="swap", swap=swap)
     swaps = Swaps(*node.parts)
     swaps.send(["B", "C"], 1)
     assert swaps.waits_for() == ["B"]

@@ -25,7 +25,7 @@ def core():
     settings = PeerSettings(
         identity=Identity(node="A", run="run", architecture="same", boot="boot"),
         neighbors=("B", "C"),
-        groups=(("G",),),
+        bundles=(("G",),),
         net_bytes={"G": 8, "D": 4},
         iterations=1,
         exchange_every=1,

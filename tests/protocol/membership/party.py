@@ -48,7 +48,7 @@ class Node:
             PeerSettings(
                 identity=Identity(node=node, run="run", architecture="same", boot=boot),
                 neighbors=tuple(party.adjacent[node]),
-                groups=(),
+                bundles=(),
                 net_bytes={"G": 8, "D": 4},
                 iterations=1,
                 exchange_every=1,

@@ -29,7 +29,7 @@ def core_of_a():
     settings = PeerSettings(
         identity=Identity(node="A", run="run", architecture="same", boot="0123456789"),
         neighbors=("B", "C"),
-        groups=(G, D),
+        bundles=(G, D),
         net_bytes={"G": 8, "D": 4},
         iterations=1,
         exchange_every=1,
@@ -206,11 +206,11 @@ def lasting_of(core):
     assert isinstance(settings, PeerSettings)
     weighed = replace(
         settings,
-        groups=(BOTH,),
+        bundles=(BOTH,),
         exchange="mass",
         weighting=SumWeights(conserves=True),
         last_step=LastStepSettings(
-            name="average", groups=(BOTH,), around={}, rounds=1, result_bytes=20
+            name="average", bundles=(BOTH,), around={}, rounds=1, result_bytes=20
         ),
     )
     return Exchanges(core, weighed, lambda arrival: "busy" if arrival.round == 9 else "")

@@ -56,7 +56,7 @@ class Node:
                 iterations=1000,
                 exchange_every=10,
                 wait_s=0.0,
-                groups=(("G", "D"),),
+                bundles=(("G", "D"),),
                 net_bytes={"G": 80, "D": 40},
                 draw=lambda ready: ready,
                 state=state,

@@ -42,9 +42,9 @@ def test_numbers_that_no_node_trains_are_mixed_by_the_matrix_of_the_log(virtual,
     kinds = {record.kind for record in read(finished.directory.events)}
     assert {"checkpoint_restored", "vector_mixed"} <= kinds
     assert ("vector_returned" in kinds) == (algorithm == "push-sum")
-    groups = mixing_of(finished.directory)
+    bundles = mixing_of(finished.directory)
     design = stand_in(RunConfig(**settings))
-    for group in groups:
+    for group in bundles:
         assert group.notes == []
         for net in group.nets:
             ends = [load(finished.directory.checkpoint(n), design.model) for n in group.nodes]

@@ -111,7 +111,7 @@ class Masses(Invariant):
 
     def __init__(self, ground: Ground, cohort: Trainees) -> None:
         super().__init__(ground)
-        (self._nets,) = ground.plan.algorithm.groups
+        (self._nets,) = ground.plan.algorithm.bundles
         self._vectors = {net: cohort.exchanged[net] for net in self._nets}
         self._is_weighed = ground.plan.config.virtual.train == "none"
         self._rows = {node: index for index, node in enumerate(ground.plan.nodes)}

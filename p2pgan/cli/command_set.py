@@ -1,4 +1,4 @@
-"""Builds command groups with help in sections and uniform errors for bad options and values."""
+"""Builds sets of commands with help in sections and uniform errors for bad options and values."""
 
 import copy
 import re
@@ -29,7 +29,7 @@ _OTHER_WORDS = {
 """Hints for words that users take for a command, and that resemble the name of none."""
 
 
-def group(help: str, **settings: Any) -> typer.Typer:
+def command_set(help: str, **settings: Any) -> typer.Typer:
     """Returns a new Typer group of subcommands, whose help is printed as plain text."""
     return _Commands(
         cls=CommandGroup, help=help, no_args_is_help=True, rich_markup_mode=None, **settings
