@@ -11,7 +11,7 @@ from p2pgan.api.grid_progress import grid_progress
 from p2pgan.api.progress import stderr_lines
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
-from p2pgan.api.tracking import Track, Tracking
+from p2pgan.api.tracking import Track, Trackers
 from p2pgan.comparison import play
 from p2pgan.comparison.cluster.options import EngineName, cluster_from
 from p2pgan.comparison.comparing import Planner
@@ -192,7 +192,7 @@ def compare(
         for run in {run.config.model: run for run in design.runs}.values():
             given.warn_of_fitting(with_model(run.config))
     with (
-        Tracking(track) as tracking,
+        Trackers(track) as tracking,
         grid_progress(is_shown=progress, tracking=tracking) as watcher,
         deferred_sigterm(),
     ):

@@ -11,7 +11,7 @@ from typing import Any
 from rich.console import Console
 
 from p2pgan.api.progress import STOPPING, STOPPING_ALL, RoundBar, VirtualBar, print_line
-from p2pgan.api.tracking import Tracking
+from p2pgan.api.tracking import Trackers
 from p2pgan.comparison.cluster.spread import Failure
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
@@ -36,7 +36,7 @@ class GridProgress:
     runs get the same processor time.
     """
 
-    def __init__(self, console: Console, tracking: Tracking | None = None) -> None:
+    def __init__(self, console: Console, tracking: Trackers | None = None) -> None:
         self.failures: list[Failure] = []
         self._tracking = tracking
         self._notes: set[str] = set()
@@ -143,7 +143,7 @@ def _work(planned: PlannedRun) -> int:
 
 @contextmanager
 def grid_progress(
-    *, is_shown: bool = True, tracking: Tracking | None = None
+    *, is_shown: bool = True, tracking: Trackers | None = None
 ) -> Iterator[GridProgress]:
     """Yields a `GridProgress` that shows a comparison's progress on stderr."""
     progress = GridProgress(Console(stderr=True, quiet=not is_shown), tracking)

@@ -10,7 +10,7 @@ from p2pgan.api.argument_types import AlgorithmLike, Images, ModelLike, OverlayL
 from p2pgan.api.arguments import arguments_noted, read_arguments, with_settings
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
-from p2pgan.api.tracking import Track, Tracking
+from p2pgan.api.tracking import Track, Trackers
 from p2pgan.daemon import control
 from p2pgan.daemon.background import Background
 from p2pgan.daemon.start.node_options import NodeOptions
@@ -97,7 +97,7 @@ class Node:
             insecure=insecure,
         )
         self._options.check_places(join)
-        self._tracking = Tracking(track)
+        self._tracking = Trackers(track)
         named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
         arguments = {**settings, **named, "data": data, "minutes": minutes}
         self._given = read_arguments(arguments, config, is_own=True)

@@ -15,7 +15,7 @@ from rich.console import Console, RenderableType
 from rich.progress import BarColumn, Progress, TextColumn
 from rich.text import Text
 
-from p2pgan.api.tracking import Tracking
+from p2pgan.api.tracking import Trackers
 from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES, main_metric
 from p2pgan.files import waiting_for_room
 from p2pgan.gan.scoring.scores import Scores
@@ -28,7 +28,7 @@ from p2pgan.text.wording import left_text, time_left_s
 from p2pgan.views.terminal.overview import COSTS, costs_text
 
 if TYPE_CHECKING:
-    from p2pgan.daemon.up.processes import Progress as UpProgress
+    from p2pgan.daemon.up.processes import UpProgress
     from p2pgan.sim.virtual import run as virtual
 
 NOTEBOOK_EVERY_S = 0.2
@@ -234,7 +234,7 @@ STOPPING_ALL = "Stopping all nodes; Ctrl-C again stops at once."
 
 @contextmanager
 def round_progress(
-    *, is_shown: bool = True, tracking: Tracking | None = None
+    *, is_shown: bool = True, tracking: Trackers | None = None
 ) -> Iterator[tuple[Callable[[Simulation], None], Callable[[], None]]]:
     """Shows a progress bar for a lockstep simulation, and yields two callbacks for it.
 
@@ -258,7 +258,7 @@ def round_progress(
 
 @contextmanager
 def virtual_progress(
-    *, is_shown: bool = True, tracking: Tracking | None = None
+    *, is_shown: bool = True, tracking: Trackers | None = None
 ) -> Iterator[tuple[Callable[[virtual.Progress], None], Callable[[], None]]]:
     """Shows a progress bar for a simulation in virtual time, and yields two callbacks for it.
 

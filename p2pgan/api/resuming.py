@@ -18,7 +18,7 @@ from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.start import keep_private, versions
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.request.briefing import Forecast, is_instant
-from p2pgan.request.planning import Start, prepared
+from p2pgan.request.planning import PlannedStart, prepared
 from p2pgan.request.sources import check_clock
 from p2pgan.request.time_limit import check_open_length
 from p2pgan.text.escaping import shell_word
@@ -59,7 +59,9 @@ class Resumed(NamedTuple):
     minutes: float | None = None
     """For how much longer a run in lockstep is to train, if a time was given."""
 
-    def start(self, clock: Clock, briefing: Say = unheard, start_s: float | None = None) -> Start:
+    def start(
+        self, clock: Clock, briefing: Say = unheard, start_s: float | None = None
+    ) -> PlannedStart:
         """Reads the run's images. With `start_s`, as for `plan_run`, it tells what time remains."""
         minutes = None if start_s is not None and is_instant(self.config) else self.minutes
         if minutes:
@@ -78,7 +80,7 @@ class Resumed(NamedTuple):
         if minutes and start_s is not None and isinstance(plan, LoadedPlan):
             for line in Forecast.of(plan).lines_in(minutes, self.config.iterations, start_s):
                 briefing(line)
-        return Start(plan, clock, minutes, start_s=start_s)
+        return PlannedStart(plan, clock, minutes, start_s=start_s)
 
 
 def resumed(

@@ -595,9 +595,9 @@ class Run:
                 A run that a tracker already has is continued.
             follow: keep sending new records until the run ends.
         """
-        from p2pgan.views.exports.trackers import Source, send, targets_of, to_stderr
+        from p2pgan.views.exports.trackers import TrackedLog, send, targets_of, to_stderr
 
-        source = Source(self._saved.directory, self.path, self._own or "")
+        source = TrackedLog(self._saved.directory, self.path, self._own or "")
         send(source, targets_of(to, "to"), to_stderr, follow=follow)
 
     def save(self, out: PathLike) -> Run:

@@ -11,7 +11,7 @@ from p2pgan.api.progress import round_progress, stderr_lines, virtual_progress
 from p2pgan.api.resuming import resumed
 from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
-from p2pgan.api.tracking import Track, Tracking
+from p2pgan.api.tracking import Track, Trackers
 from p2pgan.comparison.grids import recipe_layers
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
@@ -22,7 +22,7 @@ from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.protocol.stopping import Chore
 from p2pgan.record.problems import warnings_of
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.request.planning import Request, Start, plan_run
+from p2pgan.request.planning import PlannedStart, Request, plan_run
 from p2pgan.request.sources import Sources
 from p2pgan.results import saved, sheets
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -90,7 +90,7 @@ def simulate(
     given = read_arguments({**settings, **named, "data": data, "minutes": minutes}, config)
     target: Path | RunDirectory
     if resume is None:
-        tracking = Tracking(track)
+        tracking = Trackers(track)
         layers = recipe_layers(None if recipe is None else str(recipe))
         request = Request.of(given.sources, clock, *layers)
         start = plan_run(request, warn, stderr_lines() if progress else None)
@@ -104,16 +104,16 @@ def simulate(
         warn("; ".join(old.notes))
         if old.is_over:
             return with_warnings(Run(saved.Run.open(path), given.images))
-        tracking, start, target = Tracking(track, resumed=path), old.start(old.clock), old.directory
+        tracking, start, target = Trackers(track, resumed=path), old.start(old.clock), old.directory
     with tracking, deferred_sigterm():
         simulated(start, target, tracking, progress)
     return with_warnings(Run(saved.Run.open(path), given.images))
 
 
 def simulated(
-    start: Start,
+    start: PlannedStart,
     out: Path | RunDirectory | None,
-    tracking: Tracking | None = None,
+    tracking: Trackers | None = None,
     is_shown: bool = True,
     ranks: Ranks | None = None,
     watch: Callable[[Simulation], None] = lambda simulation: None,
@@ -147,7 +147,7 @@ def simulated(
 
 
 def _in_virtual_time(
-    start: Start, out: Path | RunDirectory | None, tracking: Tracking | None, is_shown: bool
+    start: PlannedStart, out: Path | RunDirectory | None, tracking: Trackers | None, is_shown: bool
 ) -> Finished:
     from p2pgan.sim.virtual import replay
     from p2pgan.sim.virtual.run import simulate
@@ -219,7 +219,7 @@ def train_sites(
     sources: Sources,
     out: Path | None,
     resume: Path | None,
-    tracking: Tracking | None = None,
+    tracking: Trackers | None = None,
     *,
     is_shown: bool = True,
 ) -> RunDirectory:

@@ -31,7 +31,7 @@ _QUIET_S: Final = 5.0
 _LATER: Final = "`p2pgan logs track` sends the run later"
 
 
-class Tracking:
+class Trackers:
     """Streams the logs of a command's runs to experiment trackers, such as TensorBoard.
 
     The trackers' processes start at the first call of `follow`.

@@ -372,7 +372,7 @@ def _train(
     Returns whether training was interrupted, and how many jobs failed.
     """
     from p2pgan.api.grid_progress import grid_progress
-    from p2pgan.api.tracking import Tracking
+    from p2pgan.api.tracking import Trackers
     from p2pgan.cli.simulate import place_from
     from p2pgan.comparison.play import compare as run
 
@@ -382,5 +382,5 @@ def _train(
             at="compare",
             hint="start it without `torchrun`, and add `--cluster local` to train runs in parallel",
         )
-    with Tracking(track, "--track") as tracking, grid_progress(tracking=tracking) as watcher:
+    with Trackers(track, "--track") as tracking, grid_progress(tracking=tracking) as watcher:
         return run(base, design, directory, data_dir(), watcher, cluster), len(watcher.failures)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from p2pgan.plan.components import Clock
 
 
-class _Command(StrEnum):
+class _RunCommand(StrEnum):
     """The commands that start a run."""
 
     simulate = "simulate"
@@ -57,7 +57,7 @@ def config(
         typer.Option(help="As for `simulate`.  [default: lockstep]"),
     ] = None,
     command: Annotated[
-        _Command | None,
+        _RunCommand | None,
         typer.Option("--for", help="The command whose settings to show.  [default: simulate]"),
     ] = None,
 ) -> None:
@@ -74,12 +74,12 @@ def config(
     forms = {"`--toml`": toml, "`--json`": as_json, "`--meanings`": meanings}
     if len(chosen := [form for form, is_chosen in forms.items() if is_chosen]) > 1:
         raise ConfigError(message=f"{' and '.join(chosen)} cannot be combined", at="p2pgan config")
-    if clock and command not in (None, _Command.simulate, _Command.compare):
+    if clock and command not in (None, _RunCommand.simulate, _RunCommand.compare):
         message = f"`p2pgan {command}` takes no `--clock`; only `simulate` and `compare` do"
         raise ConfigError(message=message, at="--clock", hint="leave out `--clock` or `--for`")
     shown = described_settings() if word is None else _matching(word)
     changed, reasons = _of_new_run(
-        sources, data or [], command or _Command.simulate, clock or "lockstep"
+        sources, data or [], command or _RunCommand.simulate, clock or "lockstep"
     )
     shown = [
         replace(one, value=changed.get(one.key, one.default), reason=reasons.get(one.key, ""))
@@ -114,13 +114,13 @@ def config(
 
 
 def _of_new_run(
-    sources: Sources, data: Sequence[PathLike], command: _Command, clock: Clock
+    sources: Sources, data: Sequence[PathLike], command: _RunCommand, clock: Clock
 ) -> tuple[dict[str, Any], dict[str, str]]:
     """Returns the values that `command` would give a new run, and the reasons for them, by key.
 
     Without any options they come from a pregenerated file, which avoids importing PyTorch.
     """
-    if command is _Command.simulate and clock == "lockstep" and not (data or sources.given()):
+    if command is _RunCommand.simulate and clock == "lockstep" and not (data or sources.given()):
         return dict(built_in()["new run"]), dict(built_in()["reasons"])
     from p2pgan.api.new_settings import settings_of_new_run
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from p2pgan.config.run import RunConfig
     from p2pgan.data.benchmarks.download import DatasetState
     from p2pgan.data.datasets import Dataset
-    from p2pgan.data.partition import Shard
+    from p2pgan.data.partition import ShardCounts
     from p2pgan.pixels import Indices
 
 app = command_set("Check your images; list, download and partition data sets.")
@@ -248,7 +248,7 @@ def _state_line(state: DatasetState) -> str:
     return f"{state.name:<8}  {state.state:<8}  {images:<28}  {state.note}".rstrip()
 
 
-def _shard_lines(shards: Sequence[Shard], classes: int) -> list[str]:
+def _shard_lines(shards: Sequence[ShardCounts], classes: int) -> list[str]:
     """Returns the lines of a table with each node's number of images, in total and per class."""
     width = max(5, *(len(str(shard.size)) for shard in shards))
     header = [f"{'node':<8}", f"{'images':>7}", *(f"{label:>{width}}" for label in range(classes))]

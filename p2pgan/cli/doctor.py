@@ -14,7 +14,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.paths import data_dir
 
 if TYPE_CHECKING:
-    from p2pgan.daemon.doctor import Finding, Place
+    from p2pgan.daemon.doctor import CheckedNode, CheckResult
     from p2pgan.gan.scoring.hub import HubFile
 
 AGAIN_S: Final = 1.0
@@ -84,8 +84,8 @@ def doctor(
         raise typer.Exit(1)
 
 
-def _device(device: str) -> Iterator[Finding]:
-    from p2pgan.daemon.doctor import Finding
+def _device(device: str) -> Iterator[CheckResult]:
+    from p2pgan.daemon.doctor import CheckResult
     from p2pgan.gan.scoring import dino, efficientnet, resnet
     from p2pgan.plan.device_check import trials
 
@@ -93,7 +93,7 @@ def _device(device: str) -> Iterator[Finding]:
     yield from (*for_model, *_missing("the scorer for own images", efficientnet.WEIGHTS))
     for trial in trials(device, has_pretrained=not for_model):
         is_right = trial.agreement >= _AGREEMENT_MIN
-        yield Finding(
+        yield CheckResult(
             check=trial.name,
             verdict="ok" if is_right else "failed",
             found=trial.fault
@@ -103,19 +103,19 @@ def _device(device: str) -> Iterator[Finding]:
         )
 
 
-def _missing(check: str, *files: HubFile) -> Iterator[Finding]:
+def _missing(check: str, *files: HubFile) -> Iterator[CheckResult]:
     """Gets files of pretrained weights, and yields a warning for the first that cannot be had."""
-    from p2pgan.daemon.doctor import Finding
+    from p2pgan.daemon.doctor import CheckResult
     from p2pgan.gan.scoring import hub
 
     try:
         for file in files:
             hub.fetched(file, check)
     except ConfigError as error:
-        yield Finding(check=check, verdict="warning", found=error.message, hint=error.hint)
+        yield CheckResult(check=check, verdict="warning", found=error.message, hint=error.hint)
 
 
-def _place(overlay: str | None, id: str | None, keys: Path | None) -> Place | None:
+def _place(overlay: str | None, id: str | None, keys: Path | None) -> CheckedNode | None:
     """Returns the address, neighbors and keys of node `id` in the graph file `overlay`.
 
     Returns `None` if none of the three options was given.
@@ -126,7 +126,7 @@ def _place(overlay: str | None, id: str | None, keys: Path | None) -> Place | No
     """
     if overlay is None and id is None and keys is None:
         return None
-    from p2pgan.daemon.doctor import Place
+    from p2pgan.daemon.doctor import CheckedNode
     from p2pgan.daemon.network.keys import KEYS_FOLDER, check_member, id_by_key
     from p2pgan.daemon.start.servers import behind_router
     from p2pgan.overlay import files
@@ -142,13 +142,13 @@ def _place(overlay: str | None, id: str | None, keys: Path | None) -> Place | No
         raise ConfigError(
             message="testing a node needs `--overlay FILE` and `--id NODE` together", at="doctor"
         )
-    place = Place.of(graph, id, keys, say)
+    place = CheckedNode.of(graph, id, keys, say)
     if is_group(graph) and place.keys and place.address:
         return replace(place, address=behind_router(place.address) or place.address)
     return place
 
 
-def _ports(place: Place, listen_s: float) -> Iterator[Finding]:
+def _ports(place: CheckedNode, listen_s: float) -> Iterator[CheckResult]:
     """Tests whether the node can listen on its address and reach each neighbor; yields the results.
 
     It keeps listening, and retries neighbors that do not respond, for `listen_s` seconds.
@@ -171,7 +171,7 @@ def _ports(place: Place, listen_s: float) -> Iterator[Finding]:
     yield from findings.values()
 
 
-def _print(findings: list[Finding], *, as_json: bool) -> None:
+def _print(findings: list[CheckResult], *, as_json: bool) -> None:
     if as_json:
         print_json({"findings": [asdict(finding) for finding in findings]})
         return

@@ -122,7 +122,7 @@ def export(
     from p2pgan.views.exports.series import write_events
     from p2pgan.views.exports.tables import write_csv, write_parquet
     from p2pgan.views.exports.trace import write_trace
-    from p2pgan.views.site_names import Sharing
+    from p2pgan.views.site_names import Disclosure
 
     write, noun = {
         "csv": (write_csv, "record"),
@@ -130,7 +130,7 @@ def export(
         "chrome-trace": (write_trace, "event"),
         "tensorboard": (write_events, "value"),
     }[format]
-    log = Sharing(open_log(run), is_named=format == "chrome-trace").log
+    log = Disclosure(open_log(run), is_named=format == "chrome-trace").log
     if out.exists() and not (out.is_dir() and not entries_of(out)):
         raise RecordError(
             message="the output folder is not empty" if out.is_dir() else "the output file exists",
@@ -165,7 +165,7 @@ def track(
     Example: p2pgan logs track runs/demo --to tensorboard --follow
     """
     from p2pgan.record.rundir import event_files, open_log
-    from p2pgan.views.exports.trackers import Source, send, targets_of
+    from p2pgan.views.exports.trackers import TrackedLog, send, targets_of
     from p2pgan.views.site_names import as_in
     from p2pgan.views.terminal.tail import check_nodes
 
@@ -179,7 +179,7 @@ def track(
         )
     node = as_in(log, node)
     check_nodes([node] if node else [], daemons, "--node")
-    source = Source(log, run if run.is_dir() else run.parent, node)
+    source = TrackedLog(log, run if run.is_dir() else run.parent, node)
     try:
         send(source, targets, typer.echo, follow=follow)
     except KeyboardInterrupt:

@@ -149,12 +149,12 @@ def start(
     options = NodeOptions(id, role, address, advertise, run, out, resume, http, insecure, data)
     with ended_by_interrupt():  # until the node's loop takes over
         options.check_places(join)
-        from p2pgan.api.tracking import Tracking
+        from p2pgan.api.tracking import Trackers
         from p2pgan.daemon import process
         from p2pgan.daemon.console import notes_through, unblocked
         from p2pgan.daemon.start.node_plan import plan_node
 
-        tracking = Tracking(track, "--track")
+        tracking = Trackers(track, "--track")
         with unblocked(say) as tell, notes_through(tell):
             launch, plan = plan_node(sources, options, join, say, tell)
             with tracking.of_node(launch.directory, launch.node):

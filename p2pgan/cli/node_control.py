@@ -195,10 +195,10 @@ def _tell_waits(answers: list[dict[str, Any]], names: Mapping[str, str]) -> None
     """Prints for whom each node waits, and with whom its handshake fails."""
     import msgspec
 
-    from p2pgan.daemon.health import Waits
+    from p2pgan.daemon.health import WaitHistory
 
     for answer in answers:
-        waits = msgspec.convert(answer.get("waits", {}), Waits).renamed(names)
+        waits = msgspec.convert(answer.get("waits", {}), WaitHistory).renamed(names)
         who = f"node `{printable(answer['node'])}`"
         if waits.peers:
             say(f"{who} {waits.current_text()}")

@@ -52,7 +52,7 @@ def runs(
         say(printable(f"no runs in {folder or 'runs'}; `p2pgan simulate` makes one"))
 
 
-class _Row(msgspec.Struct):
+class _RunRow(msgspec.Struct):
     path: str
     written: datetime
     state: str = "damaged"
@@ -67,7 +67,7 @@ class _Row(msgspec.Struct):
     loss: float | msgspec.UnsetType | None = msgspec.UNSET
 
 
-def _row(run: RunDirectory) -> _Row:
+def _row(run: RunDirectory) -> _RunRow:
     """Returns a run's row for the `p2pgan runs` table.
 
     If the run's files cannot be read, the row has the state `damaged`.
@@ -88,8 +88,8 @@ def _row(run: RunDirectory) -> _Row:
             facts[key] = facts["scores"]["fid"]["mean"] if facts["scores"] else None
         else:
             facts = run.read_run_toml() | {"state": "no summary", "iterations": None}
-        return msgspec.convert(facts | {"path": path, "written": written}, _Row)
-    return _Row(path, written)
+        return msgspec.convert(facts | {"path": path, "written": written}, _RunRow)
+    return _RunRow(path, written)
 
 
 def _has_only_logs(run: RunDirectory) -> bool:
@@ -124,7 +124,7 @@ def _outcome_facts(outcome: RunOutcome) -> dict[str, Any]:
     return {"state": outcome.state, "fingerprint": outcome.fingerprint}
 
 
-def _cells(row: _Row, *, names_scorer: bool) -> tuple[object, ...]:
+def _cells(row: _RunRow, *, names_scorer: bool) -> tuple[object, ...]:
     fid, written = None if row.fid is None else f"{row.fid:.2f}", f"{row.written:%Y-%m-%d %H:%M}"
     fid = f"{fid} by {row.scorer}" if fid and row.scorer and names_scorer else fid
     fid = f"loss {row.loss:#.3g}" if row.loss else fid

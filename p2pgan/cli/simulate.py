@@ -32,9 +32,9 @@ from p2pgan.request.sources import Sources
 
 if TYPE_CHECKING:
     from p2pgan.api.resuming import Resumed
-    from p2pgan.api.tracking import Tracking
+    from p2pgan.api.tracking import Trackers
     from p2pgan.record.rundir import RunDirectory
-    from p2pgan.request.planning import Start
+    from p2pgan.request.planning import PlannedStart
     from p2pgan.sim.parallel.ranks import Place
 
 
@@ -88,13 +88,13 @@ def simulate(
     if list_:
         print_recipes(as_json=json)
         return
-    from p2pgan.api.tracking import Tracking
+    from p2pgan.api.tracking import Trackers
     from p2pgan.request.planning import Request, plan_run
     from p2pgan.text.notes import unheard
 
     sources, place = sources.with_data(data or ()), place_from(os.environ)
     is_first = place is None or place.rank == 0
-    tracking = Tracking(track if is_first else None, "--track", resume)
+    tracking = Trackers(track if is_first else None, "--track", resume)
     output = _Output(tracking, json, pictures)
     if resume is not None:
         from p2pgan.api.resuming import resumed
@@ -124,7 +124,7 @@ def simulate(
 class _Output(NamedTuple):
     """Where a simulation reports while it runs, and what it leaves at its end."""
 
-    tracking: Tracking
+    tracking: Trackers
     as_json: bool
     with_pictures: bool
 
@@ -151,7 +151,7 @@ def _resume(run: Resumed, place: Place | None, output: _Output) -> None:
 
 
 def _play(
-    planned: Callable[[], Start],
+    planned: Callable[[], PlannedStart],
     config: RunConfig,
     out: Path | RunDirectory | None,
     place: Place | None,
@@ -286,11 +286,11 @@ def train(
     Example: p2pgan train ./north ./south ./east --minutes 20
     """
     from p2pgan.api.simulation import train_sites
-    from p2pgan.api.tracking import Tracking
+    from p2pgan.api.tracking import Trackers
 
     sources = sources.with_options(size=size, iterations=iterations, minutes=minutes)
     sources = sources.with_sites(paths or ())
-    with Tracking(track, "--track", resume) as tracking, second_interrupt_exits("train"):
+    with Trackers(track, "--track", resume) as tracking, second_interrupt_exits("train"):
         directory = train_sites(sources, out, resume, tracking)
     summary = directory.read_summary()
     print_ending(directory, summary, "train", as_json=json)

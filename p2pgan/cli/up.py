@@ -25,9 +25,9 @@ from p2pgan.paths import data_dir
 from p2pgan.request.sources import Sources
 
 if TYPE_CHECKING:
-    from p2pgan.api.tracking import Tracking
+    from p2pgan.api.tracking import Trackers
     from p2pgan.config.run import RunConfig
-    from p2pgan.daemon.up.processes import Progress
+    from p2pgan.daemon.up.processes import UpProgress
     from p2pgan.plan.loaded import LoadedPlan
     from p2pgan.record.rundir import RunDirectory
 
@@ -68,10 +68,10 @@ def up(
 
     Example: p2pgan up -n 5 --algorithm gossip --iterations 1000
     """
-    from p2pgan.api.tracking import Tracking
+    from p2pgan.api.tracking import Trackers
     from p2pgan.daemon.up.forks import warm_up
 
-    tracking = Tracking(track, "--track")
+    tracking = Trackers(track, "--track")
     config, directory = _config_and_directory(sources.with_data(data or ()), out, resume)
     warm_up()  # lets the children's slow imports overlap with this process's
     from p2pgan.daemon.up import supervisor
@@ -125,8 +125,8 @@ def _config_and_directory(
 
 @contextmanager
 def _progress(
-    tracking: Tracking,
-) -> Iterator[tuple[Callable[[Progress], None], Callable[[str], None]]]:
+    tracking: Trackers,
+) -> Iterator[tuple[Callable[[UpProgress], None], Callable[[str], None]]]:
     """Shows a progress bar, and yields callbacks to update it and to print a line above it.
 
     Neither waits for the terminal, so a held one does not keep failed nodes from restarting.
@@ -137,16 +137,16 @@ def _progress(
     from p2pgan.daemon.console import unblocked
 
     console, is_waiting = Console(stderr=True, emoji=False), threading.Event()
-    skipped: Progress | None = None
+    skipped: UpProgress | None = None
 
-    def show(news: Progress | str) -> None:
+    def show(news: UpProgress | str) -> None:
         if isinstance(news, str):
             console.print(news, markup=False, highlight=False, soft_wrap=True)
         else:
             is_waiting.clear()
             bar.show(news)
 
-    def on_progress(progress: Progress) -> None:
+    def on_progress(progress: UpProgress) -> None:
         nonlocal skipped
         if progress.directory:
             tracking.follow(progress.directory.path)

@@ -7,17 +7,17 @@ import typer
 from rich.console import Console
 
 from p2pgan.api.simulation import simulated
-from p2pgan.api.tracking import Tracking
+from p2pgan.api.tracking import Trackers
 from p2pgan.cli.ending import exit_unless_well, print_ending
 from p2pgan.errors import ConfigError
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.request.planning import Start, prepared
+from p2pgan.request.planning import PlannedStart, prepared
 from p2pgan.sim.virtual import replay
 from p2pgan.text.wording import count_text
 
 
 def replay_virtual(
-    first: Path, out: Path | None, *, as_json: bool, tracking: Tracking | None = None
+    first: Path, out: Path | None, *, as_json: bool, tracking: Trackers | None = None
 ) -> None:
     """Repeats the virtual-time simulation in `first` and checks that the two logs match."""
     second = simulated(_again(first), out, tracking)
@@ -29,9 +29,9 @@ def replay_virtual(
     )
 
 
-def _again(first: Path) -> Start:
+def _again(first: Path) -> PlannedStart:
     config, name = replay.first_play(first)
-    return Start(prepared(config, "virtual"), "virtual", name=name)
+    return PlannedStart(prepared(config, "virtual"), "virtual", name=name)
 
 
 def _warn_of_drift(record: int) -> None:

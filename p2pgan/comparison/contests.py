@@ -10,7 +10,7 @@ import statistics
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
-from p2pgan.comparison.read import GridResults, Group, Row
+from p2pgan.comparison.read import GridResults, Group, RunResults
 from p2pgan.data.datasets import DATASETS
 from p2pgan.text.wording import figure_text
 
@@ -34,7 +34,7 @@ COPIES: Final = "quality.copies.mean"
 Flaw = Literal["", "copies", "diverged"]
 
 
-class Gap(NamedTuple):
+class FidGap(NamedTuple):
     """How much higher a group's FID is than the leader's."""
 
     seeds: int
@@ -53,14 +53,14 @@ class Gap(NamedTuple):
         return self.low > 0 or self.high < 0
 
 
-class Entry(NamedTuple):
+class Contestant(NamedTuple):
     """A group in a contest."""
 
     group: Group
     name: str
     flaw: Flaw
     """Why it cannot win, whatever its FID."""
-    gap: Gap | None
+    gap: FidGap | None
     """`None` for the leader, and for a group that has no seed in common with it."""
 
 
@@ -69,10 +69,10 @@ class Contest(NamedTuple):
 
     among: Mapping[str, Any]
     """The values of the other axes."""
-    entries: Sequence[Entry]
+    entries: Sequence[Contestant]
 
     @property
-    def winner(self) -> Entry | None:
+    def winner(self) -> Contestant | None:
         """The leader, if it is better beyond chance than all rivals that may win, and has any."""
         leader, *others = self.entries
         is_ahead = all(one.flaw or (one.gap and one.gap.low > 0) for one in others)
@@ -92,7 +92,9 @@ class Contest(NamedTuple):
         return {"among": {**self.among}, "winner": winner, "entries": entries}
 
 
-def paired(leader: Mapping[int, float], other: Mapping[int, float], tests: int = 1) -> Gap | None:
+def paired(
+    leader: Mapping[int, float], other: Mapping[int, float], tests: int = 1
+) -> FidGap | None:
     """Compares two methods' FIDs by seed, as one of so many `tests`; `None` without a common seed.
 
     FIDs vary in proportion to their size, so the test is on their logarithms.
@@ -122,7 +124,7 @@ def paired(leader: Mapping[int, float], other: Mapping[int, float], tests: int =
     mean, low, high = (_as_share(one) if is_relative else one for one in ends)
     if needed is None and (max(-low, high) > NEGLIGIBLE if is_relative else half > 0):
         needed = count  # the gap may only seem small, so the seeds are doubled
-    return Gap(count, is_relative, mean, low, high, needed)
+    return FidGap(count, is_relative, mean, low, high, needed)
 
 
 def _as_share(logarithm: float) -> float:
@@ -220,7 +222,7 @@ def scored_alike(groups: Iterable[Group], comparison: GridResults) -> list[list[
     return [members for _, members in classes]
 
 
-def _yardstick(row: Row, comparison: GridResults) -> object:
+def _yardstick(row: RunResults, comparison: GridResults) -> object:
     """Returns what two runs must share for their FIDs to compare."""
     is_thorough = comparison.judged == "quality"
     dataset, scorer = row.settings.get("dataset"), row.settings.get("scorer")
@@ -249,4 +251,6 @@ def _contest(among: Mapping[str, Any], groups: Mapping[str, Group], figure: str)
     pairs = math.comb(len(groups), 2)  # chance has picked the leader, so any pair could have met
     gaps = {name: paired(fids[leader], fids[name], pairs) for name in others}
     names = (leader, *others)
-    return Contest(among, [Entry(groups[n], n, flaw_of(groups[n]), gaps.get(n)) for n in names])
+    return Contest(
+        among, [Contestant(groups[n], n, flaw_of(groups[n]), gaps.get(n)) for n in names]
+    )

@@ -45,7 +45,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     """Share of the classes that discriminators have forgotten, over all nodes, in percent."""
 
 
-class Curve(msgspec.Struct, frozen=True, kw_only=True):
+class RunCurve(msgspec.Struct, frozen=True, kw_only=True):
     """The metrics of one run over time."""
 
     points: tuple[Point, ...]
@@ -73,7 +73,7 @@ _END = sys.maxsize
 
 MEGA = 10**6
 
-Curves = Mapping[str, Sequence[Curve]]
+Curves = Mapping[str, Sequence[RunCurve]]
 """The curves of each group's completed runs, by `Group.key`."""
 
 
@@ -111,7 +111,7 @@ class _Payload:
         return sum(size for at_s, size in self._by_time.items() if at_s <= time_s)
 
 
-def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
+def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> RunCurve:
     """Returns a run's curve, which is that of every other view and ends at the run's score.
 
     Args:
@@ -127,7 +127,7 @@ def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
     points = [*(_in_virtual_time if state.history.is_virtual else _in_rounds)(state, payload)]
     last = state.quality if judged == "quality" else state.history.counted()
     faults = (one for one in state.troubles.outages if one.fault != "attack")
-    return Curve(
+    return RunCurve(
         points=tuple(replace(one, bytes_per_node=one.bytes_per_node / nodes) for one in points),
         at_end={
             "fid": {node: body.fid for node, body in last.items() if body.fid is not None},
@@ -184,7 +184,7 @@ def _figures(scores: ScorePoint | None, distance: ConsensusPoint | None) -> dict
     return finite | ({"g": distance.g, "d": distance.d} if distance else {})
 
 
-def over_seeds(curves: Iterable[Curve], x: Value, y: Value) -> list[SeedRange]:
+def over_seeds(curves: Iterable[RunCurve], x: Value, y: Value) -> list[SeedRange]:
     """Combines the curves of several seeds into the median and range of `y` for each round.
 
     `x` and `y` extract the coordinates from a point. Points where either is `None` are skipped.
@@ -214,7 +214,7 @@ def megabytes(point: Point) -> float:
     return point.bytes_per_node / MEGA
 
 
-def after_last_step(curves: Iterable[Curve], x: Value, y: Value) -> SeedRange | None:
+def after_last_step(curves: Iterable[RunCurve], x: Value, y: Value) -> SeedRange | None:
     """Returns the median and range over runs of `y` after the final consensus step, or `None`.
 
     In that optional step after training, the nodes agree on one model. The x position is the last
@@ -284,7 +284,7 @@ def goal_of(groups: Iterable[Group], curves: Curves) -> float | None:
     return statistics.median(last) if last else None
 
 
-def costs_of(curves: Sequence[Curve], goal: float) -> list[Cost]:
+def costs_of(curves: Sequence[RunCurve], goal: float) -> list[Cost]:
     """Returns the bytes and iterations that the runs needed to reach each target FID.
 
     The targets are the multiples `FACTORS` of `goal`, the centralized baseline's final FID.
@@ -292,7 +292,7 @@ def costs_of(curves: Sequence[Curve], goal: float) -> list[Cost]:
     return [_cost(curves, factor, factor * goal) for factor in FACTORS]
 
 
-def _cost(curves: Sequence[Curve], factor: float, fid: float) -> Cost:
+def _cost(curves: Sequence[RunCurve], factor: float, fid: float) -> Cost:
     firsts = [first for curve in curves if (first := _first_below(curve, fid)) is not None]
     return Cost(
         factor=factor,
@@ -303,7 +303,7 @@ def _cost(curves: Sequence[Curve], factor: float, fid: float) -> Cost:
     )
 
 
-def _first_below(curve: Curve, fid: float) -> Point | None:
+def _first_below(curve: RunCurve, fid: float) -> Point | None:
     return next((p for p in curve.points if p.fid is not None and p.fid <= fid), None)
 
 

@@ -8,7 +8,7 @@ from itertools import cycle
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from p2pgan.comparison.curves import Curve, Curves
+from p2pgan.comparison.curves import Curves, RunCurve
 from p2pgan.comparison.directory import fitted
 from p2pgan.comparison.read import GridResults, Group, fits
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, marker, new_figure, publish
@@ -81,7 +81,7 @@ class FigureInputs:
     curves: Curves
     folder: Path
 
-    def of(self, group: Group) -> Sequence[Curve]:
+    def of(self, group: Group) -> Sequence[RunCurve]:
         return self.curves[group.key]
 
     @cached_property

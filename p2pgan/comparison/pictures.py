@@ -36,7 +36,7 @@ from p2pgan.views.drawing.charts import (
     Bars,
     Box,
     Chart,
-    LastStep,
+    LastStepMark,
     Level,
     Line,
     Moments,
@@ -205,7 +205,7 @@ def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None
             last = [after] if after and after.x > 0 else []
             sent = [point for point in over_seeds(curves, megabytes, _fid_trained) if point.x > 0]
             if sent := [*sent, *last]:
-                lines += [_of(drawn, Series, group, sent), _of(drawn, LastStep, group, last)]
+                lines += [_of(drawn, Series, group, sent), _of(drawn, LastStepMark, group, last)]
             else:
                 lines.append(_of(drawn, Level, group, over_seeds(curves, iterations, _fid)[-1:]))
             places += [point.x for point in sent]
@@ -371,7 +371,7 @@ def _curve(drawn: FigureInputs, group: Group, y: Value, style: str = "-") -> lis
     """Returns the line of a metric during training, and its diamond after the last step."""
     after = after_last_step(drawn.of(group), iterations, y)
     line = _of(drawn, Series, group, over_seeds(drawn.of(group), iterations, y), style)
-    return [line, _of(drawn, LastStep, group, [after] if after else [])]
+    return [line, _of(drawn, LastStepMark, group, [after] if after else [])]
 
 
 def _if_diverged(drawn: FigureInputs, group: Group, x: float) -> list[Series]:

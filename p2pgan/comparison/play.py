@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from msgspec.structs import replace
 
 from p2pgan.comparison.cluster.options import Cluster
-from p2pgan.comparison.cluster.spread import JobWatcher, Spread, check_no_jobs
+from p2pgan.comparison.cluster.spread import JobSpread, JobWatcher, check_no_jobs
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, decides_runs, try_lock
 from p2pgan.comparison.grid import (
     AXES,
@@ -157,7 +157,7 @@ def compare(
     resolved = [_resolved(one, design, data_dir, is_job=bool(cluster)) for one in design.runs]
     all_planned = [planned for planned, _ in resolved]
     inputs = {planned.cell.run: found for planned, found in resolved}
-    spread = cluster and Spread(cluster, all_planned, directory, data_dir, watcher)
+    spread = cluster and JobSpread(cluster, all_planned, directory, data_dir, watcher)
     manifest, _ = _state(base, design, all_planned, directory)  # errors come before a file is made
     _check_unchanged(manifest, inputs, directory, data_dir)
     with _locked(directory):

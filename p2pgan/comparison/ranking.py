@@ -11,8 +11,8 @@ from p2pgan.comparison.contests import (
     FALSE_ALARM,
     NEGLIGIBLE,
     Contest,
-    Entry,
-    Gap,
+    Contestant,
+    FidGap,
     flaw_of,
     lacks_tests,
     scored_alike,
@@ -207,7 +207,7 @@ _LISTED_MAX: Final = 3
 """Longer lists, such as the names of the classes, are only counted."""
 
 
-class Difference(NamedTuple):
+class DifferingValues(NamedTuple):
     """The values that a group of runs has for the settings in which the groups differ."""
 
     group: Group
@@ -220,7 +220,9 @@ class Difference(NamedTuple):
         return {**names, "settings": self.settings}
 
 
-def differences_of(comparison: GridResults, directory: ComparisonDirectory) -> list[Difference]:
+def differences_of(
+    comparison: GridResults, directory: ComparisonDirectory
+) -> list[DifferingValues]:
     """Returns the settings that differ besides the axes, for each group that has a readable run."""
     manifest, found = comparison.manifest, []
     axes = {*AXES, *manifest.vary, *(_OF_TIME if manifest.minutes else ())}
@@ -228,14 +230,14 @@ def differences_of(comparison: GridResults, directory: ComparisonDirectory) -> l
         for row in group.whole[:1]:
             with suppress(ConfigError):  # the results report a damaged run
                 config = stored_config(directory.run(row.cell))
-                found.append(Difference(group, _read_settings(config, axes, manifest.clock)))
+                found.append(DifferingValues(group, _read_settings(config, axes, manifest.clock)))
     differing = [
         key
         for key in keys()
         if len({repr(one.settings[key]) for one in found if key in one.settings}) > 1
     ]
     return [
-        Difference(group, {key: settings[key] for key in differing if key in settings})
+        DifferingValues(group, {key: settings[key] for key in differing if key in settings})
         for group, settings in found
         if differing
     ]
@@ -250,11 +252,11 @@ def _read_settings(config: RunConfig, axes: set[str], clock: Clock) -> dict[str,
     return {key: placeless(key, value) for key, value in values.items() if key not in left_out}
 
 
-def differences_text(differences: Sequence[Difference]) -> str:
+def differences_text(differences: Sequence[DifferingValues]) -> str:
     """Returns a Markdown table with a row for each setting; runs that agree share a column."""
     if not differences:
         return ""
-    columns: dict[str, list[Difference]] = {}
+    columns: dict[str, list[DifferingValues]] = {}
     for one in differences:
         columns.setdefault(repr(one.settings), []).append(one)
     header = [
@@ -272,7 +274,7 @@ def differences_text(differences: Sequence[Difference]) -> str:
     return "\n\n".join(["## Settings in which the runs differ", table, *[note] * has_dash])
 
 
-def _name(one: Difference, differences: Sequence[Difference]) -> str:
+def _name(one: DifferingValues, differences: Sequence[DifferingValues]) -> str:
     """Returns the method's name, and those of its axes along which its settings differ."""
     own = [other for other in differences if other.group.name == one.group.name]
 
@@ -288,7 +290,7 @@ def _name(one: Difference, differences: Sequence[Difference]) -> str:
     return ", ".join([one.group.name, *(f"{key}={value}" for key, value in axes.items())])
 
 
-def _axes(one: Difference) -> dict[str, Any]:
+def _axes(one: DifferingValues) -> dict[str, Any]:
     return {"nodes": one.group.nodes, **one.group.vary}
 
 
@@ -348,7 +350,7 @@ def _sentence(contest: Contest) -> str:
     return words + (f" Training images are copied by {_names(copying, 'and')}." if copying else "")
 
 
-def _names(entries: Sequence[Entry], word: str) -> str:
+def _names(entries: Sequence[Contestant], word: str) -> str:
     *first, last = (markdown_code(one.name) for one in entries)
     return f"{', '.join(first)} {word} {last}" if first else last
 
@@ -377,7 +379,7 @@ def _table(comparison: GridResults, contest: Contest) -> str:
     )
 
 
-def _gap_text(gap: Gap) -> str:
+def _gap_text(gap: FidGap) -> str:
     decimals = 1 if abs(gap.mean) < 0.01 else 0
     mean, low, high = (
         f"{one:+,.{decimals}%}" if gap.is_relative else number_text(one)
@@ -386,7 +388,7 @@ def _gap_text(gap: Gap) -> str:
     return f"{mean} ({low} to {high})" if gap.seeds > 1 else mean
 
 
-def _verdict(entry: Entry) -> str:
+def _verdict(entry: Contestant) -> str:
     gap = entry.gap
     if entry.flaw or gap is None:
         return _FLAWS.get(entry.flaw, "no seed in common")

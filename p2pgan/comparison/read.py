@@ -120,7 +120,7 @@ OF_GANS = ("real.", "consensus.d")
 """Prefixes of the metrics that only GANs have, and single networks lack."""
 
 
-class Row(msgspec.Struct, frozen=True, kw_only=True):
+class RunResults(msgspec.Struct, frozen=True, kw_only=True):
     """The results of one run."""
 
     cell: Cell
@@ -143,7 +143,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
         return self.state in ("finished", "diverged")
 
 
-class Median(msgspec.Struct, frozen=True, kw_only=True):
+class OverSeeds(msgspec.Struct, frozen=True, kw_only=True):
     """The median and range of a metric over the seeds in which it is finite."""
 
     median: float
@@ -152,12 +152,12 @@ class Median(msgspec.Struct, frozen=True, kw_only=True):
     runs: int
 
 
-def median_of(figures: Iterable[float | None]) -> Median | None:
+def median_of(figures: Iterable[float | None]) -> OverSeeds | None:
     """Returns the median and range of the finite values, or `None` if there is none."""
     values = [value for value in figures if value is not None]
     if not values:
         return None
-    return Median(
+    return OverSeeds(
         median=statistics.median(values), min=min(values), max=max(values), runs=len(values)
     )
 
@@ -169,7 +169,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
     variant: str = ""
     nodes: int
     vary: Mapping[str, Any]
-    rows: tuple[Row, ...]
+    rows: tuple[RunResults, ...]
 
     @property
     def name(self) -> str:
@@ -187,7 +187,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
         return any(row.cell.is_default for row in self.rows)
 
     @property
-    def whole(self) -> list[Row]:
+    def whole(self) -> list[RunResults]:
         """The runs that completed, including diverged ones."""
         return [row for row in self.rows if row.is_whole]
 
@@ -200,7 +200,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
         """Returns whether any run of the group has this state."""
         return any(row.state == state for row in self.rows)
 
-    def median(self, figure: str) -> Median | None:
+    def median(self, figure: str) -> OverSeeds | None:
         """Returns a metric's median and range over seeds, or `None` if no run has it."""
         return median_of(row.figures.get(figure) for row in self.whole)
 
@@ -209,7 +209,7 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
     """The results of all runs of a comparison."""
 
     manifest: Manifest
-    rows: tuple[Row, ...]
+    rows: tuple[RunResults, ...]
 
     @property
     def judged(self) -> FinalRecord:
@@ -279,7 +279,7 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def groups(self) -> list[Group]:
         """The runs, grouped so that those in a group differ only in their seed."""
-        groups: dict[tuple[str, int, str], list[Row]] = {}
+        groups: dict[tuple[str, int, str], list[RunResults]] = {}
         for row in self.rows:
             key = row.cell.name, row.cell.nodes, repr(sorted(row.cell.vary.items()))
             groups.setdefault(key, []).append(row)
@@ -378,13 +378,15 @@ def _is_practical(manifest: Manifest) -> bool:
     return bool(manifest.minutes) or manifest.base.get("dataset", DATASETS[0]) not in DATASETS
 
 
-def _row(cell: Cell, directory: ComparisonDirectory, paths: Iterable[str], metric: str) -> Row:
+def _row(
+    cell: Cell, directory: ComparisonDirectory, paths: Iterable[str], metric: str
+) -> RunResults:
     made_by: dict[str, str] = {}
     scenario: Iterable[str] = ()
     try:
         summary = directory.run(cell).read_summary()
     except RecordError:
-        return Row(cell=cell, state="missing")
+        return RunResults(cell=cell, state="missing")
     with suppress(ConfigError):  # drawing works without `run.toml`
         made_by = directory.run(cell).made_by()
         if cell.clock == "virtual":
@@ -401,7 +403,7 @@ def _row(cell: Cell, directory: ComparisonDirectory, paths: Iterable[str], metri
         figures = {path: value for path, value in figures.items() if not path.startswith(absent)}
     if figures.get(AGREED, 0.0) is None:
         del figures[AGREED]  # after averaging, no two nodes are exactly equal
-    return Row(
+    return RunResults(
         cell=cell,
         state=_state(summary, figures),
         figures=figures,
@@ -495,7 +497,7 @@ _SHARED: Final = (
 
 def with_pools(comparison: GridResults) -> GridResults:
     """Returns the results with a further row after those of each group that trains alone."""
-    rows: list[Row] = []
+    rows: list[RunResults] = []
     for group in comparison.groups:
         rows += group.rows
         if group.algorithm == ALONE and any("together.fid" in row.figures for row in group.rows):
@@ -510,7 +512,7 @@ def is_pool(group: Group) -> bool:
     return group.variant.endswith(_MARK)
 
 
-def _pool(row: Row) -> Row:
+def _pool(row: RunResults) -> RunResults:
     figures = {path: value for path, value in row.figures.items() if path.startswith(_SHARED)}
     figures |= {path: row.figures[its] for path, its in _OF_POOL.items() if its in row.figures}
     cell = replace(row.cell, variant=row.cell.name + _MARK, is_default=False)

@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 
 from p2pgan.comparison.contests import contests, lacks_tests
-from p2pgan.comparison.curves import Curve, costs_document, read_curve
+from p2pgan.comparison.curves import RunCurve, costs_document, read_curve
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.ranking import (
     contests_text,
@@ -16,7 +16,15 @@ from p2pgan.comparison.ranking import (
     differences_text,
     ranking_text,
 )
-from p2pgan.comparison.read import FinalRecord, GridResults, Group, Row, labeled, read, with_pools
+from p2pgan.comparison.read import (
+    FinalRecord,
+    GridResults,
+    Group,
+    RunResults,
+    labeled,
+    read,
+    with_pools,
+)
 from p2pgan.comparison.tables import omissions_text, overview, to_csv, to_document, to_markdown
 from p2pgan.config.scorers import FEW_TESTS
 from p2pgan.errors import P2PGanError, RecordError
@@ -124,9 +132,9 @@ class _Readable:
         self._directory = directory
         self.damaged: dict[str, str] = {}
         """A message for each damaged run, by run name."""
-        self.runs: dict[str, tuple[Run, Curve]] = {}
+        self.runs: dict[str, tuple[Run, RunCurve]] = {}
         """The readable runs and their curves, by run name."""
-        self.curves: dict[str, list[Curve]] = {group.key: [] for group in comparison.groups}
+        self.curves: dict[str, list[RunCurve]] = {group.key: [] for group in comparison.groups}
         """The curves of each group, by `Group.key`."""
         for group in comparison.groups:
             for row in group.whole:
@@ -136,7 +144,7 @@ class _Readable:
         renamed = zip(self.shown.groups, self.curves.values(), strict=True)
         self.shown_curves = {group.key: curves for group, curves in renamed}
 
-    def _read(self, group: Group, row: Row, judged: FinalRecord) -> None:
+    def _read(self, group: Group, row: RunResults, judged: FinalRecord) -> None:
         run = self._directory.run(row.cell)
         try:
             curve = read_curve(run, group.nodes, judged)
@@ -149,7 +157,7 @@ class _Readable:
         self.curves[group.key].append(curve)
         self.runs[row.cell.run] = opened, curve
 
-    def leave_out(self, row: Row, error: P2PGanError) -> None:
+    def leave_out(self, row: RunResults, error: P2PGanError) -> None:
         """Records why a run is left out of the figures. Only a run's first error is kept."""
         what = str(error.changed(hint=""))
         remedy = (
@@ -159,7 +167,7 @@ class _Readable:
         self.damaged.setdefault(row.cell.run, line)
 
 
-def _check_whole(curve: Curve, row: Row, at: str) -> None:
+def _check_whole(curve: RunCurve, row: RunResults, at: str) -> None:
     """Raises `RecordError` if the log covers fewer iterations than the run's summary reports.
 
     This detects a log that was cut off at a line break, and therefore still parses.
@@ -198,7 +206,7 @@ def _draw_samples(
     return paths
 
 
-def _samples(row: Row, readable: _Readable, released: Released) -> tuple[str, Floats] | None:
+def _samples(row: RunResults, readable: _Readable, released: Released) -> tuple[str, Floats] | None:
     """Returns a run's label and samples, or `None` if it is damaged or is not a GAN."""
     from p2pgan.results.sheets import side_by_side
 

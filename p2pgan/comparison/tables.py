@@ -17,7 +17,7 @@ from p2pgan.comparison.read import (
     VIRTUAL_S,
     GridResults,
     Group,
-    Median,
+    OverSeeds,
     median_of,
     with_pools,
 )
@@ -515,7 +515,7 @@ def share_text(share: float) -> str:
     return f"{share:.1%}"
 
 
-def median_text(median: Median, put: Callable[[float], str]) -> str:
+def median_text(median: OverSeeds, put: Callable[[float], str]) -> str:
     low, high = put(median.min), put(median.max)
     return put(median.median) + ("" if low == high else f" ({low} to {high})")
 

@@ -114,7 +114,7 @@ class PerEdge:
 
 
 @dataclass(frozen=True)
-class Table:
+class FromFile:
     """The path of a CSV file that lists each simulated machine's speed or online periods."""
 
     path: str
@@ -165,7 +165,7 @@ def bandwidth(given_as: float | str, key: str) -> Distribution | PerEdge | Home:
     return given.distribution(may_be_zero=False)
 
 
-def speeds(text: str, key: str) -> Constant | LogNormal | Classes | Table | None:
+def speeds(text: str, key: str) -> Constant | LogNormal | Classes | FromFile | None:
     """Parses a setting for the relative speeds of machines, such as `equal` or `lognormal:0.5`.
 
     It returns `None` if they come from the overlay. `key` names the setting in errors.
@@ -191,7 +191,7 @@ def speeds(text: str, key: str) -> Constant | LogNormal | Classes | Table | None
     return Constant(1.0)
 
 
-def sessions(text: str, key: str) -> Sessions | Table | None:
+def sessions(text: str, key: str) -> Sessions | FromFile | None:
     """Parses a setting for when machines are online; returns `None` if they always are.
 
     `key` names the setting in errors.
@@ -291,10 +291,10 @@ class _Given:
         self.check(value > 0 or (may_be_zero and value == 0), f"a number {least}")
         return Constant(value)
 
-    def table(self) -> Table:
+    def table(self) -> FromFile:
         """Parses `file:PATH`, and returns a reference to that CSV file without reading it."""
         self.check(bool(self.rest), "`file:PATH` with a path")
-        return Table(self.rest)
+        return FromFile(self.rest)
 
 
 def _classes(given: _Given) -> Classes:

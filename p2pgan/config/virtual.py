@@ -26,7 +26,7 @@ _FORMS: Final = {
 }
 
 
-class Change(NamedTuple):
+class ScenarioEntry(NamedTuple):
     """One entry of a scenario."""
 
     at_s: float
@@ -40,7 +40,7 @@ class Change(NamedTuple):
         return ConfigError(message=message, at=f"{KEY}: `{self.text}`", hint=hint)
 
 
-def changes(entries: Iterable[str]) -> list[Change]:
+def changes(entries: Iterable[str]) -> list[ScenarioEntry]:
     """Returns a scenario's changes by time, and those of one time in their given order.
 
     Raises:
@@ -54,7 +54,7 @@ def missed(entries: Iterable[str], end_s: float) -> tuple[str, ...]:
     return tuple(change.text for change in changes(entries) if change.at_s > end_s)
 
 
-def _change(text: str) -> Change:
+def _change(text: str) -> ScenarioEntry:
     try:
         time, verb, *names = shlex.split(text)
         at_s = float(time)
@@ -70,7 +70,7 @@ def _change(text: str) -> Change:
     if not 0 < factor < math.inf:
         expected, hint = f"`{_FORMS[verb]}` with a factor above 0", "`sleep` halts a node"
         raise ConfigError(expected=expected, got=f"`{text}`", at=KEY, hint=hint)
-    return Change(at_s, verb, frozenset(names), factor, text)
+    return ScenarioEntry(at_s, verb, frozenset(names), factor, text)
 
 
 def _wrong(text: str, verb: str) -> ConfigError:

@@ -22,7 +22,7 @@ def unblocked[Shown](
 
     Leaving the context waits until the last lines are printed. Ctrl-C ends that wait.
     """
-    console = _Console(say)
+    console = _PendingLines(say)
     thread = threading.Thread(
         target=copy_context().run, args=[console.print_all], name="console", daemon=True
     )
@@ -54,7 +54,7 @@ class _Notes(logging.Handler):
         self._tell(record.getMessage())
 
 
-class _Console[Shown]:
+class _PendingLines[Shown]:
     """The lines that wait to be printed."""
 
     def __init__(self, say: Callable[[Shown | str], None]) -> None:

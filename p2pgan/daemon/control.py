@@ -24,7 +24,7 @@ from typing import Annotated, Any, Final, get_args
 import msgspec
 import platformdirs
 
-from p2pgan.daemon.health import OPEN, Entrance, Waits
+from p2pgan.daemon.health import OPEN, Entrance, WaitHistory
 from p2pgan.errors import RemoteProtocolError, TransportError
 from p2pgan.files import is_ours, keep_secret
 from p2pgan.protocol import events as ev
@@ -126,7 +126,7 @@ class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
     active_view: int | None = None
     passive_view: int | None = None
     """Sizes of the partial membership views. A node that uses them cannot count all members."""
-    waits: Waits = msgspec.field(default_factory=Waits)
+    waits: WaitHistory = msgspec.field(default_factory=WaitHistory)
     refused: dict[str, str] = {}
     """How each node differs with which the handshake fails, for up to `GAPS_TOLD` nodes."""
 

@@ -1,6 +1,6 @@
 """The checks of `p2pgan doctor`: this machine, a node's address and its neighbors.
 
-Each check yields a `Finding`. Findings are advice and never stop a node.
+Each check yields a `CheckResult`. Findings are advice and never stop a node.
 """
 
 import os
@@ -71,14 +71,14 @@ Verdict = Literal["ok", "warning", "failed"]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Finding:
+class CheckResult:
     check: str
     verdict: Verdict
     found: str
     hint: str = ""
 
 
-def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[Finding]:
+def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[CheckResult]:
     """Checks whether this computer can run a node, and yields one finding per check.
 
     The checks cover library versions, socket support, processors, memory, the limit of open files,
@@ -90,7 +90,7 @@ def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[Finding]:
     """
     yield from _versions()
     yield from _sockets()
-    yield Finding(check="processors", verdict="ok", found=f"{limits.usable_cores()} usable")
+    yield CheckResult(check="processors", verdict="ok", found=f"{limits.usable_cores()} usable")
     if (free := limits.free_memory()) is not None:
         found = f"{free / 2**30:.1f} GiB free"
         hint = "close other programs, or raise the container's or job's limit"
@@ -100,7 +100,7 @@ def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[Finding]:
     yield _data(data_dir)
 
 
-def _versions() -> Iterator[Finding]:
+def _versions() -> Iterator[CheckResult]:
     have = {"python": platform.python_version(), "libzmq": capabilities().libzmq}
     for name, tested in TESTED.items():
         found, hint = have.get(name) or version(name), f"tests were run with {tested} and later"
@@ -113,7 +113,7 @@ def _numbers(text: str) -> tuple[int, ...]:
     return tuple(int(part) for part in plain if part.isdigit())
 
 
-def _sockets() -> Iterator[Finding]:
+def _sockets() -> Iterator[CheckResult]:
     able = capabilities()
     hint = "install the pyzmq wheel from PyPI"
     if has_unix_sockets():
@@ -125,12 +125,14 @@ def _sockets() -> Iterator[Finding]:
     try:
         found = str(Path(control.path_of(control.new_address())).parent)
     except TransportError as error:
-        yield Finding(check="control folder", verdict="failed", found=error.got, hint=error.hint)
+        yield CheckResult(
+            check="control folder", verdict="failed", found=error.got, hint=error.hint
+        )
     else:
-        yield Finding(check="control folder", verdict="ok", found=found)
+        yield CheckResult(check="control folder", verdict="ok", found=found)
 
 
-def _files(neighbors: int) -> Finding:
+def _files(neighbors: int) -> CheckResult:
     """Checks that the hard limit on open files suffices for a node with this many neighbors."""
     _, most = limits.open_files()
     needed = FILES + FILES_PER_NEIGHBOR * neighbors
@@ -142,14 +144,14 @@ def _files(neighbors: int) -> Finding:
     )
 
 
-def _disk(out: Path) -> Finding:
+def _disk(out: Path) -> CheckResult:
     """Checks the free space at `out`, and how long a checkpoint-sized write takes there."""
     folder = next(path for path in (out, *out.absolute().parents) if path.is_dir())
     try:
         free = shutil.disk_usage(folder).free
         took_s = _write_s(folder)
     except OSError as error:
-        return Finding(
+        return CheckResult(
             check="disk", verdict="failed", found=f"`{folder}`: {error.strerror or error}",
             hint="choose another directory with `--out`",
         )  # fmt: skip
@@ -168,7 +170,7 @@ def _write_s(folder: Path) -> float:
         return time.monotonic() - begun_s
 
 
-def _data(data_dir: Path) -> Finding:
+def _data(data_dir: Path) -> CheckResult:
     states = [verify(name, data_dir) for name in DATASETS]
     is_fine = all(state.state != "corrupt" for state in states)
     found = ", ".join(f"{state.name}: {state.state}" for state in states)
@@ -181,7 +183,7 @@ def _data(data_dir: Path) -> Finding:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Place:
+class CheckedNode:
     """The address, keys and neighbors of the node whose setup `p2pgan doctor` checks."""
 
     node: str
@@ -196,7 +198,7 @@ class Place:
         node: str,
         keys: Path | None = None,
         say: Callable[[str], None] = lambda line: None,
-    ) -> Place:
+    ) -> CheckedNode:
         """Reads a node's address and neighbors from the overlay, and its keys from a folder.
 
         Args:
@@ -215,10 +217,10 @@ class Place:
         )
 
 
-def keys(place: Place | None) -> Finding:
+def keys(place: CheckedNode | None) -> CheckResult:
     """Checks that the node has the public keys of all its neighbors."""
     if place is None or place.keys is None:
-        return Finding(
+        return CheckResult(
             check="keys", verdict="warning", found="none",
             hint="create them with `p2pgan keys new`; without keys, only local nodes can connect",
         )  # fmt: skip
@@ -229,7 +231,7 @@ def keys(place: Place | None) -> Finding:
     return _judged("keys", not missing, found, hint, "warning")
 
 
-def stand_in(place: Place) -> tuple[Finding, Transport | None]:
+def stand_in(place: CheckedNode) -> tuple[CheckResult, Transport | None]:
     """Checks the node's address by trying to listen at it in place of the node.
 
     Returns:
@@ -238,20 +240,22 @@ def stand_in(place: Place) -> tuple[Finding, Transport | None]:
     """
     check = f"address of {place.node}"
     if place.address is None:
-        return Finding(check=check, verdict="failed", found="not in the overlay"), None
+        return CheckResult(check=check, verdict="failed", found="not in the overlay"), None
     remarks: list[str] = []
     try:
         transport = Transport(place.address, {}, say=remarks.append, keys=place.keys)
     except TransportError as error:
         problem = reach(place.address, 1.0)
         if problem:
-            return Finding(check=check, verdict="failed", found=str(error)), None
+            return CheckResult(check=check, verdict="failed", found=str(error)), None
         found = f"{place.address}: a node answers there"
-        return Finding(check=check, verdict="ok", found=found), None
+        return CheckResult(check=check, verdict="ok", found=found), None
     if remarks:
         found = remarks[0].removeprefix("warning: ")
-        return Finding(check=check, verdict="warning", found=found), transport
-    return Finding(check=check, verdict="ok", found=f"{transport.address} can be bound"), transport
+        return CheckResult(check=check, verdict="warning", found=found), transport
+    return CheckResult(
+        check=check, verdict="ok", found=f"{transport.address} can be bound"
+    ), transport
 
 
 @contextmanager
@@ -281,7 +285,7 @@ def attended(transport: Transport | None) -> Iterator[None]:
         thread.join()
 
 
-def neighbor(place: Place, peer: str, timeout_s: float) -> Finding:
+def neighbor(place: CheckedNode, peer: str, timeout_s: float) -> CheckResult:
     """Checks that the neighbor `peer` can be reached and accepts this node's handshake.
 
     No answer is only a warning, since the neighbor may not have been started yet.
@@ -289,7 +293,7 @@ def neighbor(place: Place, peer: str, timeout_s: float) -> Finding:
     address = place.neighbors[peer]
     check = f"neighbor {peer}"
     if address is None:
-        return Finding(check=check, verdict="failed", found="no address in the overlay")
+        return CheckResult(check=check, verdict="failed", found="no address in the overlay")
     if problem := reach(address, timeout_s):
         hint = (
             "start it, or run `p2pgan doctor --listen` on its machine; "
@@ -303,7 +307,7 @@ def neighbor(place: Place, peer: str, timeout_s: float) -> Finding:
     return _judged(check, not problem, f"{address}: {problem or 'reachable'}", hint, "warning")
 
 
-def _shut(place: Place, peer: str, address: str, timeout_s: float) -> str:
+def _shut(place: CheckedNode, peer: str, address: str, timeout_s: float) -> str:
     """Returns the reason why the handshake with a reachable neighbor fails, or an empty string."""
     keys = place.keys
     if keys is None:
@@ -336,8 +340,10 @@ def reach(address: str, timeout_s: float) -> str:
     return "" if greeting else "something else listens there"
 
 
-def _judged(check: str, is_fine: bool, found: str, hint: str, fault: Verdict = "failed") -> Finding:
+def _judged(
+    check: str, is_fine: bool, found: str, hint: str, fault: Verdict = "failed"
+) -> CheckResult:
     """Returns a finding that is `ok`, or else a `fault` with its hint."""
     if is_fine:
-        return Finding(check=check, verdict="ok", found=found)
-    return Finding(check=check, verdict=fault, found=found, hint=hint)
+        return CheckResult(check=check, verdict="ok", found=found)
+    return CheckResult(check=check, verdict=fault, found=found, hint=hint)

@@ -28,7 +28,7 @@ NO_WAY_S: Final = 30.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Gap:
+class LinkOutage:
     """A lasting outage of the link to a neighbor, in one direction or in both."""
 
     is_one_way: bool
@@ -47,7 +47,7 @@ class Reach:
         self._since_s: dict[str, tuple[int, float]] = {}
         """The number of working directions of each link, and the time when it last changed."""
         self._told: dict[str, LinkChanged] = {}
-        self.gaps: list[Gap] = []
+        self.gaps: list[LinkOutage] = []
 
     def look(self, links: Mapping[str, LinkChanged], now: float) -> list[LinkChanged]:
         """Returns the links whose route has changed and should be logged.
@@ -62,7 +62,7 @@ class Reach:
         self.gaps, news = [], []
         for link, ways in self._lasting(links, now):
             if ways < 2:
-                self.gaps.append(Gap(is_one_way=ways == 1, text=way_in_words(link)))
+                self.gaps.append(LinkOutage(is_one_way=ways == 1, text=way_in_words(link)))
             usual = LinkChanged(peer=link.peer, outward="direct", inward="direct")
             if _ways(link) != _ways(self._told.get(link.peer, usual)):
                 self._told[link.peer] = link
@@ -126,7 +126,7 @@ _PURPOSES: Final = {
 _IN_ROUNDS: Final = (Phase.SWAPPING, Phase.COLLECTING, Phase.WAITING)
 
 
-class Waits(msgspec.Struct, frozen=True, kw_only=True):
+class WaitHistory(msgspec.Struct, frozen=True, kw_only=True):
     """For whom a node waits now, and for whom it has waited in its latest rounds."""
 
     peers: tuple[str, ...] = ()
@@ -149,7 +149,7 @@ class Waits(msgspec.Struct, frozen=True, kw_only=True):
         percent = 100 * self.shares[self.slowest]
         return f"spends {percent:.0f} % of its time waiting for {names_text([self.slowest])}"
 
-    def renamed(self, names: Mapping[str, str]) -> Waits:
+    def renamed(self, names: Mapping[str, str]) -> WaitHistory:
         """Returns a copy that calls nodes by their `names`."""
         peers = tuple(names.get(peer, peer) for peer in self.peers)
         shares = {names.get(peer, peer): share for peer, share in self.shares.items()}
@@ -186,10 +186,10 @@ class WaitMeter:
         self._window_s, self._window_round = now, round
         self._waited_s.clear()
 
-    def waits(self, now: float) -> Waits:
+    def waits(self, now: float) -> WaitHistory:
         if not self._peers:
-            return Waits(shares=self._shares)
-        return Waits(
+            return WaitHistory(shares=self._shares)
+        return WaitHistory(
             peers=self._peers[:_PEERS_MAX],
             purpose=_PURPOSES.get(self._phase, "to answer"),
             duration_s=now - self._since_s,
@@ -230,12 +230,12 @@ class Health:
     saved_s: float | None
     """Time of the latest checkpoint."""
     entrance: Entrance = OPEN
-    gaps: tuple[Gap, ...] = ()
+    gaps: tuple[LinkOutage, ...] = ()
     """Links that are down in at least one direction."""
     is_diverged: bool = False
     scorer: str = ""
     """Name of the scorer, which determines the names of the metrics."""
-    waits: Waits = field(default_factory=Waits)
+    waits: WaitHistory = field(default_factory=WaitHistory)
 
     def problem(self, now: float) -> str:
         """Returns the reason why the node is unhealthy, or an empty string."""

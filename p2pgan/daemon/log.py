@@ -12,7 +12,7 @@ import msgspec
 
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.accounts import Accounts
-from p2pgan.daemon.health import Waits
+from p2pgan.daemon.health import WaitHistory
 from p2pgan.daemon.startup import Launch, Say, earlier_records, restores_checkpoint
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.node.results import new_facts
@@ -56,7 +56,7 @@ def plan_line(plan: LoadedPlan, node: str, neighbors: Sequence[str]) -> str:
     return printable(f"plan: `{node}` {work} for {length} ({how})")
 
 
-class Progress:
+class NodeProgress:
     """Follows a node's rounds, and words them as a share of the run's iterations or minutes."""
 
     def __init__(self, config: RunConfig, clock: Callable[[], float]) -> None:
@@ -131,7 +131,7 @@ class Log:
         self._is_unsaved = False
         """Whether a save has failed since that one."""
         self._paid_s = 0.0
-        self._progress: Progress | None = None
+        self._progress: NodeProgress | None = None
         self._slow: SlowLinks | None = None
         self._node, self._facts = "", Facts({})
         self._conclude: Callable[[Facts], schema.RunOutcome] = assess
@@ -163,7 +163,7 @@ class Log:
         if self._slow is not None and (advice := self._slow.advice(body)):
             self._say(advice)
 
-    def tell_lasting(self, waits: Waits) -> None:
+    def tell_lasting(self, waits: WaitHistory) -> None:
         """Prints for whom the node waits, and the repeated troubles that have not passed."""
         if waits.duration_s >= _LONG_WAIT_S:
             # All groups count as one, since a coordinator awaits other ones in every round.
@@ -195,7 +195,7 @@ class Log:
 
     def begin(self, launch: Launch, plan: LoadedPlan, resumption: Resumption | None) -> None:
         """Writes the records that open the log each time the node starts."""
-        self._progress = Progress(launch.config, time.monotonic)
+        self._progress = NodeProgress(launch.config, time.monotonic)
         if launch.config.membership.preset in ("auto", "lan"):
             self._slow = SlowLinks()
         if resumption is None:
@@ -281,7 +281,7 @@ class Log:
             return f"the last checkpoint, {path}, is from iteration {saved.iterations:,}"
         return f"saved {path}"
 
-    def _show_progress(self, progress: Progress, record: Record) -> None:
+    def _show_progress(self, progress: NodeProgress, record: Record) -> None:
         """Prints every score, and a round now and then, with how far the run is."""
         progress.note(record.fields)
         if record.kind == "round_finished" and not progress.is_due:

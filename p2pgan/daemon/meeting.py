@@ -210,7 +210,7 @@ class Attendance:
 
     def _follow(self, step: _Step, transport: Transport) -> None:
         self._send(transport, step.tell())
-        began_s, reminder = time.monotonic(), Reminder()
+        began_s, reminder = time.monotonic(), WaitNotices()
         noted_s = began_s - _SETTLE_S + 1
         is_long = step.is_told and self._settings.start_wait_s > 0
         while (awaited := step.awaited()) and not self._leaving.is_set():
@@ -262,7 +262,7 @@ def check_latest(meeting: Meeting) -> None:
         )
 
 
-class Reminder:
+class WaitNotices:
     """Decides when a wait is told: soon after it has changed, and then ever more rarely."""
 
     def __init__(self) -> None:

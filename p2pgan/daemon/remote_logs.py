@@ -28,7 +28,7 @@ from p2pgan.overlay.group_file import dials_out
 from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, Message, ReadLog, Refuse
-from p2pgan.record.parts import Lines
+from p2pgan.record.parts import LogLines
 from p2pgan.record.rundir import RunDirectory, check_node_id, to_json, write_text_atomic
 from p2pgan.stored.settings import FORMAT
 from p2pgan.system import locks
@@ -333,7 +333,7 @@ class LogServer:
         self._readers, self._wake = frozenset(readers), wake
         self._asked: queue.Queue[Question | None] = queue.Queue(WAITING_MAX)
         self._orders: queue.SimpleQueue[Send | Reply] = queue.SimpleQueue()
-        self._places: list[_Place] = []
+        self._places: list[_Cursor] = []
         """Cached positions, most recent last."""
         self._passed: dict[tuple[str, int], bytes] = {}
         """The reader's route for each request that was passed on, by neighbor and number."""
@@ -430,19 +430,19 @@ class LogServer:
             packed = zlib.compress(data)
         return begin, packed if data else b""
 
-    def _place_at(self, begin: int) -> _Place:
+    def _place_at(self, begin: int) -> _Cursor:
         """Returns a cached position that covers `begin`, or a new one at the start of the log."""
         there = (place for place in self._places if place.begin <= begin <= place.end)
-        place = next(there, None) or _Place(Lines(self._log))
+        place = next(there, None) or _Cursor(LogLines(self._log))
         self._places = [other for other in self._places if other is not place][1 - READERS_MAX :]
         self._places.append(place)
         return place
 
 
-class _Place:
+class _Cursor:
     """A read cursor in a log, which keeps the latest bytes in case a reader requests them again."""
 
-    def __init__(self, lines: Lines) -> None:
+    def __init__(self, lines: LogLines) -> None:
         self._lines = lines
         self.begin = 0
         """Offset in the log of the first buffered byte."""

@@ -81,7 +81,7 @@ OPEN: Final = "/healthz"
 """The health check, the only path that needs no token."""
 
 
-class Guard:
+class AccessGuard:
     """ASGI middleware that rejects requests without the access token or with an unknown `Host`.
 
     The host must be an IP address or `localhost`, or match one of the patterns in `names`.

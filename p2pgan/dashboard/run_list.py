@@ -16,7 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from p2pgan.comparison.contests import COPIES, contests, winners
-from p2pgan.comparison.curves import Curve, Point, iterations, over_seeds, scorings, seconds
+from p2pgan.comparison.curves import Point, RunCurve, iterations, over_seeds, scorings, seconds
 from p2pgan.comparison.directory import RUNS, ComparisonDirectory, search
 from p2pgan.comparison.read import Group, is_pool, read, with_pools
 from p2pgan.config.scorers import networks_of, scorer_of
@@ -409,12 +409,12 @@ def _group(group: Group, begun: Mapping[str, _Entry], judged: str) -> dict[str, 
         "is_pool": is_pool(group),
         "copies": group.median(COPIES),
         "curves": _over_seeds(
-            [Curve(points=(*one.points,), at_end={}) for one in entries.values() if one]
+            [RunCurve(points=(*one.points,), at_end={}) for one in entries.values() if one]
         ),
     }
 
 
-def _over_seeds(runs: list[Curve]) -> dict[str, list[list[float]]]:
+def _over_seeds(runs: list[RunCurve]) -> dict[str, list[list[float]]]:
     """Returns the median, minimum and maximum over seeds of each score, as the figures do."""
     at_s: dict[float, float] = {}
     for made in over_seeds(runs, iterations, seconds):  # the page needs times that rise

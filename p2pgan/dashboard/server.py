@@ -26,7 +26,7 @@ from p2pgan.config.training import SAMPLED_MAX
 from p2pgan.dashboard.access import (
     OPEN,
     Access,
-    Guard,
+    AccessGuard,
     Proxy,
     listen,
     listen_as_usual,
@@ -73,7 +73,7 @@ class Dashboard:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._searching = asyncio.Lock()
 
-    def app(self, token: str, names: frozenset[str] = frozenset()) -> Guard:
+    def app(self, token: str, names: frozenset[str] = frozenset()) -> AccessGuard:
         """Returns the ASGI app, which requires `token` and accepts the host names `names`."""
         run = "/api/runs/{run}"
         routes = [
@@ -89,7 +89,7 @@ class Dashboard:
             Route(f"{run}/thumbnail.png", self._thumbnail),
             *(Route(f"{run}/{path}", partial(self._card, one)) for path, one in CARDS.items()),
         ]
-        return Guard(
+        return AccessGuard(
             Starlette(routes=routes, exception_handlers={P2PGanError: _broken}), token, names
         )
 

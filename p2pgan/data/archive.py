@@ -45,7 +45,7 @@ Inside = tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class ArchivedFile:
     """A regular file in an archive."""
 
     stamp: tuple[int, int, int]
@@ -74,7 +74,7 @@ class Archive:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.members: dict[Inside, Member] = {}
+        self.members: dict[Inside, ArchivedFile] = {}
         self.links = 0
         """Symbolic links, which are not followed."""
         self._lock = threading.Lock()
@@ -154,7 +154,7 @@ class Archive:
             if stat.S_ISLNK(entry.external_attr >> 16):
                 self.links += 1
             elif not name.endswith("/"):
-                member = Member((entry.file_size, entry.CRC, 0), entry)
+                member = ArchivedFile((entry.file_size, entry.CRC, 0), entry)
                 if self.members.setdefault(_inside(name), member).stamp != member.stamp:
                     raise self._refused(f"the archive contains `{name}` twice")
 
@@ -164,7 +164,7 @@ class Archive:
             if entry.isfile():
                 stamp = (entry.size, self._stat.st_mtime_ns, entry.offset)
                 head = _content(self._tar, entry).read(HEAD_BYTES)
-                self.members[_inside(entry.name)] = Member(stamp, entry, head)
+                self.members[_inside(entry.name)] = ArchivedFile(stamp, entry, head)
             elif entry.islnk() and (first := self.members.get(_inside(entry.linkname))):
                 self._count(entry.name, first.stamp[0])
                 self.members[_inside(entry.name)] = first

@@ -20,7 +20,7 @@ SCHEMES = ("iid", "by-class:K", "dirichlet:ALPHA", "quantity:ALPHA")
 
 
 @dataclass(frozen=True)
-class Shard:
+class ShardCounts:
     """The number of training images that a node holds, in total and per class."""
 
     node: str
@@ -80,11 +80,11 @@ def unheld(shards: Iterable[Indices], labels: Labels, classes: int) -> list[int]
 
 def describe(
     shards: Sequence[Indices], labels: Labels, classes: int, nodes: Sequence[str] | None = None
-) -> list[Shard]:
+) -> list[ShardCounts]:
     """Returns the size and class counts of each shard. `nodes` defaults to `"0", "1", …`."""
     names = nodes if nodes is not None else [str(index) for index in range(len(shards))]
     return [
-        Shard(
+        ShardCounts(
             node=node,
             size=len(shard),
             counts=tuple(np.bincount(labels[shard], minlength=classes).tolist()),

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import numpy as np
 
-from p2pgan.data.partition import Shard
+from p2pgan.data.partition import ShardCounts
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.paper import class_bars, class_bars_inches, new_figure, rendered, short, styled
@@ -13,7 +13,7 @@ from p2pgan.paper import class_bars, class_bars_inches, new_figure, rendered, sh
 SUFFIXES = (".png", ".svg", ".pdf")
 
 
-def draw_shards(shards: Sequence[Shard], title: str, path: Path) -> None:
+def draw_shards(shards: Sequence[ShardCounts], title: str, path: Path) -> None:
     """Draws each node's class counts as a stacked bar, and saves the chart as PNG, SVG or PDF.
 
     Raises:

@@ -11,7 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.size_table import SizeTable
 
 
-class SiteImages(NamedTuple):
+class ShardedImages(NamedTuple):
     """The uint8 images and their labels, and each node's indices into them."""
 
     images: np.ndarray
@@ -27,7 +27,7 @@ class Setup(NamedTuple):
     """What a family needs to know of a run in order to train some of its nodes."""
 
     config: RunConfig
-    data: SiteImages
+    data: ShardedImages
     table: SizeTable
     device: torch.device
     given: Tensor | None
@@ -36,7 +36,7 @@ class Setup(NamedTuple):
     """Whether privacy noise must not follow from the run's seed."""
 
 
-class Finding(NamedTuple):
+class OddSite(NamedTuple):
     """How one site's images contradict those of most sites that they can be compared with."""
 
     site: str

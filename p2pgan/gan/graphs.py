@@ -19,7 +19,7 @@ _CALLS_MIN: Final = 12
 _KEPT_MAX: Final = 8
 
 
-class _Graph(NamedTuple):
+class _RecordedGraph(NamedTuple):
     inputs: list[Tensor]
     kernels: torch.cuda.CUDAGraph
     result: Any
@@ -33,7 +33,7 @@ class Graphs:
 
     def __init__(self) -> None:
         self._calls = Counter[Hashable]()
-        self._graphs: dict[Hashable, _Graph] = {}
+        self._graphs: dict[Hashable, _RecordedGraph] = {}
 
     def run[I, R](
         self,
@@ -63,13 +63,15 @@ class Graphs:
             held = [one.clone() if isinstance(one, Tensor) else one for one in leaves]
             work = partial(function, trees.tree_unflatten(held, form))
             other = next((one.kernels for one in self._graphs.values()), None)
-            self._keep(kind, _Graph(_tensors(held), *_recorded(work, state[0].device, other)))
+            self._keep(
+                kind, _RecordedGraph(_tensors(held), *_recorded(work, state[0].device, other))
+            )
         graph = self._graphs[kind]
         torch._foreach_copy_(graph.inputs, _tensors(leaves))
         graph.kernels.replay()
         return cast(R, graph.result)
 
-    def _keep(self, kind: Hashable, graph: _Graph) -> None:
+    def _keep(self, kind: Hashable, graph: _RecordedGraph) -> None:
         self._graphs[kind] = graph
         if len(self._graphs) > _KEPT_MAX:
             del self._graphs[next(iter(self._graphs))]

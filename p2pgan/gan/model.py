@@ -19,7 +19,7 @@ from torch import Tensor
 from p2pgan.config.model_kind import ModelKind, model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
-from p2pgan.gan.family import Finding, Setup, SiteImages
+from p2pgan.gan.family import OddSite, Setup, ShardedImages
 from p2pgan.gan.layers import LEAKY_SLOPE, Layer, Linear, Slot, signature_of
 from p2pgan.gan.losses import Objective
 from p2pgan.gan.size_table import Merger, SizeTable
@@ -287,13 +287,13 @@ class Family:
         """Words which sites have hardly trained, and tells if their earlier images are made."""
         return "", False
 
-    def odd_sites(self, generator_V: Tensor, slots: Mapping[str, int]) -> list[Finding] | None:
+    def odd_sites(self, generator_V: Tensor, slots: Mapping[str, int]) -> list[OddSite] | None:
         """Returns the sites that have taught a generator the opposite of what the others have.
 
         It returns `None` if the generator cannot tell, or not yet.
         """
 
-    def odd_shards(self, config: RunConfig, data: SiteImages) -> list[Finding]:
+    def odd_shards(self, config: RunConfig, data: ShardedImages) -> list[OddSite]:
         """Returns the sites that `odd_sites` would name, from their images and without training."""
         return []
 

@@ -59,7 +59,7 @@ class Packet(NamedTuple):
     labels_K: Tensor
 
 
-class Drawn(NamedTuple):
+class Replacements(NamedTuple):
     """Generated images chosen to replace some of the real images in several upcoming batches.
 
     The tensors' leading axes are (step, node, batch), or (step, batch) if drawn for one node.
@@ -155,7 +155,7 @@ class Store:
         self.sent[origin] = round_
         return origin, packets[origin]
 
-    def draw(self, steps: int, batch: int, share: float | None) -> Drawn:
+    def draw(self, steps: int, batch: int, share: float | None) -> Replacements:
         """Picks stored images to replace a random fraction `share` of `steps` real batches.
 
         If `share` is `None`, each stored set of images counts as much as the real data. The buffer
@@ -170,7 +170,7 @@ class Store:
         drawn_SB = self.rng.random((steps, batch))
         chosen_SB = np.minimum(drawn_SB / share * count, count - 1).astype(np.int64)
         images, labels_SB = (part[torch.from_numpy(chosen_SB)] for part in self._shown)
-        return Drawn(images, labels_SB, torch.from_numpy(drawn_SB < share))
+        return Replacements(images, labels_SB, torch.from_numpy(drawn_SB < share))
 
 
 class Stores:
@@ -201,7 +201,7 @@ class Stores:
             steps = min(BATCHES_AT_ONCE, count - start)
             stores = [self._stores[nodes[place]] for place in places]
             drawn = [store.draw(steps, batch, self._rule.share) for store in stores]
-            together = Drawn(*(torch.stack(part, 1) for part in zip(*drawn, strict=True)))
+            together = Replacements(*(torch.stack(part, 1) for part in zip(*drawn, strict=True)))
             for step in range(steps):
                 yield together.put_into(next(batches), places, step)
         yield from batches

@@ -15,7 +15,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.data.sheets import overlaid
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.files import made_whole, private
-from p2pgan.gan.family import SiteImages
+from p2pgan.gan.family import ShardedImages
 from p2pgan.gan.models import model
 from p2pgan.gan.sampler import stretched
 from p2pgan.images.min_patients import (
@@ -154,7 +154,7 @@ def _disagreements(
     if len({int(labels[0]) for _, labels in parts}) == len(parts):  # no class is at two sites
         return []
     images, labels = map(np.concatenate, zip(*parts, strict=True))
-    data = SiteImages(images, labels, {site: np.array(shard) for site, shard in shards.items()})
+    data = ShardedImages(images, labels, {site: np.array(shard) for site, shard in shards.items()})
     try:
         odd = model(config.model).with_classes(len(names)).family.odd_shards(config, data)
     except ConfigError as error:  # the pretrained network cannot be downloaded

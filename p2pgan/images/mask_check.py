@@ -12,11 +12,11 @@ from torch import Tensor
 
 from p2pgan.config.image_form import VOID
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.family import SiteImages
+from p2pgan.gan.family import ShardedImages
 from p2pgan.gan.sampler import Sampler, masked_set
 from p2pgan.gan.size_table import SizeTable
 from p2pgan.images.joint.family import JointFamily
-from p2pgan.images.mask_likeness import Difference, differences
+from p2pgan.images.mask_likeness import UnlikeTrait, differences
 from p2pgan.plan.images import site_names
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.scoring import spread_out
@@ -71,7 +71,7 @@ def _layouts(plan: LoadedPlan, nodes: Sequence[str]) -> dict[str, dict[int, str]
     if not nodes:
         return {}
     data, shards = plan.lessons, {node: plan.shards[node] for node in nodes}
-    images = SiteImages(data.images, data.labels, shards, data.patients, data.masks)
+    images = ShardedImages(data.images, data.labels, shards, data.patients, data.masks)
     family = JointFamily(plan.model)
     examples = family.examples(plan.config, images, plan.device)
     return {node: {**own.layouts} for node, own in zip(nodes, examples, strict=True)}
@@ -121,7 +121,7 @@ def _real_masks(plan: LoadedPlan, node: str) -> np.ndarray:
     return np.concatenate([held_MHW[is_known_M], trained_MHW])[:_MASKS]
 
 
-def _worded(difference: Difference, labels: Sequence[str]) -> str:
+def _worded(difference: UnlikeTrait, labels: Sequence[str]) -> str:
     label, neighbor = (names_text([labels[n - 1]]) for n in (difference.label, difference.neighbor))
     words = _WORDS[difference.trait]
     return f"{label} {words.format(real=difference.real, made=difference.made, neighbor=neighbor)}"

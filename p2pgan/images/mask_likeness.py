@@ -37,7 +37,7 @@ _SHUFFLES, _CHANCE_MAX = 4000, 0.001
 """How often the two sets are dealt anew, and the share of deals that may differ as much."""
 
 
-class Difference(NamedTuple):
+class UnlikeTrait(NamedTuple):
     """A trait in which a label of some masks is unlike that of the real ones."""
 
     label: int
@@ -48,9 +48,9 @@ class Difference(NamedTuple):
     made: float
 
 
-def differences(real_MHW: np.ndarray, made_MHW: np.ndarray, labels: int) -> list[Difference]:
+def differences(real_MHW: np.ndarray, made_MHW: np.ndarray, labels: int) -> list[UnlikeTrait]:
     """Returns the differences that are large, and beyond chance, the largest first."""
-    found = dict[Difference, float]()
+    found = dict[UnlikeTrait, float]()
     for label in range(1, 1 + labels):
         real, made = (_traits(masks_MHW, label, labels) for masks_MHW in (real_MHW, made_MHW))
         for (trait, neighbor), real_M in real.items():
@@ -65,7 +65,7 @@ def differences(real_MHW: np.ndarray, made_MHW: np.ndarray, labels: int) -> list
             excess = abs(means[0] - means[1]) / most
             if excess > 1 and _is_beyond_chance(*both):
                 shown = map(math.exp, means) if trait in _RATIOS else means
-                found[Difference(label, trait, neighbor, *shown)] = excess
+                found[UnlikeTrait(label, trait, neighbor, *shown)] = excess
     return sorted(found, key=found.__getitem__, reverse=True)
 
 

@@ -42,7 +42,7 @@ DIFFERENCE_SHARE = 0.5
 """The fraction of a difference that is added. With 0.5, two unchanged nodes meet in the middle."""
 
 
-class Rows(NamedTuple):
+class MixingMatrix(NamedTuple):
     """A mixing matrix `W`, whose entry `(i, j)` is the share of node `j` in node `i`'s average.
 
     Equal rows are stored only once: row `i` of `W` is row `row_of_N[i]` of the sparse `w_MN`.
@@ -84,7 +84,7 @@ def shares(own: float, weights: Sequence[float]) -> np.ndarray:
     return scaled_M
 
 
-def mixing_rows(arrivals: Arrivals) -> Rows:
+def mixing_rows(arrivals: Arrivals) -> MixingMatrix:
     """Returns the mixing matrix `W` with which each node averages its own and received networks.
 
     `arrivals[i]` lists the nodes that node `i` receives from, and all count equally. `W` is float64
@@ -103,18 +103,20 @@ def mixing_rows(arrivals: Arrivals) -> Rows:
     columns = np.concatenate([np.asarray(present, dtype=np.int64) for present in known])
     weights = np.repeat([arrival_weight(count - 1) for count in counts_M], counts_M)
     w_MN = sparse_matrix((weights, columns, starts), shape=(len(known), len(arrivals)))
-    return Rows(w_MN, row_of_N)
+    return MixingMatrix(w_MN, row_of_N)
 
 
-def copying_rows(sources_N: Sequence[int]) -> Rows:
+def copying_rows(sources_N: Sequence[int]) -> MixingMatrix:
     """Returns the mixing matrix that gives node `i` a copy of node `sources_N[i]`'s network."""
     taken, row_of_N = np.unique(np.asarray(sources_N, dtype=np.int64), return_inverse=True)
     starts = np.arange(len(taken) + 1)
     shape = (len(taken), len(sources_N))
-    return Rows(sparse_matrix((np.ones(len(taken)), taken, starts), shape=shape), row_of_N.ravel())
+    return MixingMatrix(
+        sparse_matrix((np.ones(len(taken)), taken, starts), shape=shape), row_of_N.ravel()
+    )
 
 
-def swapping_rows(sources_N: Sequence[int], kept: float) -> Rows:
+def swapping_rows(sources_N: Sequence[int], kept: float) -> MixingMatrix:
     """Returns the mixing matrix of a swap, in which node `i` gets node `sources_N[i]`'s network.
 
     The received network is blended with a fraction `kept` of the node's own. A node that is its own
@@ -128,10 +130,10 @@ def swapping_rows(sources_N: Sequence[int], kept: float) -> Rows:
     columns = np.array([source for row in weights for source in row])
     values = np.array([weight for row in weights for weight in row.values()])
     w_NN = sparse_matrix((values, columns, starts), shape=(len(weights), len(weights)))
-    return Rows(w_NN, np.arange(len(weights)))
+    return MixingMatrix(w_NN, np.arange(len(weights)))
 
 
-def unique_rows(w_NN: csr_array) -> Rows:
+def unique_rows(w_NN: csr_array) -> MixingMatrix:
     """Returns the matrix with equal rows stored once, in order of first occurrence."""
     w_NN = sparse_matrix(w_NN).copy()
     w_NN.sum_duplicates()
@@ -145,11 +147,11 @@ def unique_rows(w_NN: csr_array) -> Rows:
             known[key] = len(first)
             first.append(i)
         row_of_N[i] = known[key]
-    return Rows(w_NN[first], row_of_N)
+    return MixingMatrix(w_NN[first], row_of_N)
 
 
 @torch.no_grad()
-def mix(rows: Rows, vectors_NP: Tensor) -> None:
+def mix(rows: MixingMatrix, vectors_NP: Tensor) -> None:
     """Applies the mixing matrix `W` (`rows`) to all nodes in place: `X <- W X`.
 
     `X` is `vectors_NP`, with one node's flattened weights per row. Nodes that `W` leaves unchanged
@@ -178,7 +180,7 @@ def mix(rows: Rows, vectors_NP: Tensor) -> None:
             part_NC.index_copy_(0, index[some], sums_MC[source[some]])
 
 
-def _even_pairs(rows: Rows, moved: np.ndarray) -> list[list[int]]:
+def _even_pairs(rows: MixingMatrix, moved: np.ndarray) -> list[list[int]]:
     """Returns the `moved` nodes in pairs if each pair takes its own plain mean, or else nothing."""
     w_MN, row_of_N = rows
     if (np.diff(w_MN.indptr)[row_of_N[moved]] != 2).any():
@@ -276,7 +278,7 @@ def _parts(total: int, each: int) -> Iterator[slice]:
         yield slice(start, start + size)
 
 
-def _stays(rows: Rows) -> np.ndarray:
+def _stays(rows: MixingMatrix) -> np.ndarray:
     """Returns one boolean per node: whether the mixing matrix leaves its network unchanged."""
     w_MN, row_of_N = rows
     starts = w_MN.indptr[:-1]
@@ -546,7 +548,7 @@ def weighting(
 
 def weighted_rows(
     arrivals: Arrivals, weights_N: Sequence[Averaging | SumWeights]
-) -> tuple[Arrivals, Rows]:
+) -> tuple[Arrivals, MixingMatrix]:
     """Builds the mixing matrix of a synchronous round in which senders attach averaging weights.
 
     `arrivals[i]` lists the nodes that send to node `i`. `weights_N` holds each node's averaging
@@ -571,7 +573,7 @@ def weighted_rows(
     columns = [index for node, sources in enumerate(heard) for index in (node, *sources)]
     starts = np.concatenate([[0], np.cumsum([len(row) for row in values])])
     w_NN = sparse_matrix((np.concatenate(values), np.array(columns), starts), shape=(nodes, nodes))
-    return heard, Rows(w_NN, np.arange(nodes))
+    return heard, MixingMatrix(w_NN, np.arange(nodes))
 
 
 def power_of_two(images: int) -> int:

@@ -16,7 +16,7 @@ import numpy.typing as npt
 import torch
 from torch import Tensor
 
-from p2pgan.mixing.averaging import Rows, sparse_matrix, weighted_sums
+from p2pgan.mixing.averaging import MixingMatrix, sparse_matrix, weighted_sums
 from p2pgan.mixing.robust import Aggregator, aggregate
 
 
@@ -124,7 +124,7 @@ def robust_mean(
     return torch.cat(aggregates)
 
 
-def mean_rows(chosen: Sequence[int], weights_K: npt.ArrayLike, nodes: int) -> Rows:
+def mean_rows(chosen: Sequence[int], weights_K: npt.ArrayLike, nodes: int) -> MixingMatrix:
     """Returns the mixing matrix that gives every node the weighted mean of the `chosen` nodes.
 
     `chosen` holds ascending node indices, `weights_K` their shares in the mean, and `nodes` is the
@@ -134,7 +134,7 @@ def mean_rows(chosen: Sequence[int], weights_K: npt.ArrayLike, nodes: int) -> Ro
     starts = np.array([0, len(columns)])
     weights = np.asarray(weights_K, dtype=np.float64)
     w_1N = sparse_matrix((weights, columns, starts), shape=(1, nodes))
-    return Rows(w_1N, np.zeros(nodes, dtype=np.int64))
+    return MixingMatrix(w_1N, np.zeros(nodes, dtype=np.int64))
 
 
 class Server:

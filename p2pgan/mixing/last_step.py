@@ -47,7 +47,7 @@ WORST = 1e9
 """The score of a diverged pair. It is finite so that it can be sent and averaged."""
 
 
-class Vote(NamedTuple):
+class NetworkVote(NamedTuple):
     """One node's score for another node's networks, in the election of the best after training.
 
     `origin` trained the networks, and `judge` scored them on its own data.
@@ -72,7 +72,7 @@ class Stage(Enum):
 
 
 @dataclass(frozen=True)
-class Schedule:
+class ElectionSchedule:
     """Says which rounds belong to which stage in the election of the best networks."""
 
     spread: int
@@ -119,24 +119,24 @@ class Book:
     matter. If a faulty judge reports two scores for one candidate, the worse one counts.
     """
 
-    def __init__(self, votes: Iterator[Vote] | tuple[Vote, ...] = ()) -> None:
+    def __init__(self, votes: Iterator[NetworkVote] | tuple[NetworkVote, ...] = ()) -> None:
         self._scores: dict[str, dict[str, float]] = {}
         self.changes = 0
         """The number of votes that were added or changed."""
         for vote in votes:
             self.add(vote)
 
-    def __iter__(self) -> Iterator[Vote]:
+    def __iter__(self) -> Iterator[NetworkVote]:
         for origin, by_judge in self._scores.items():
             for judge, score in by_judge.items():
-                yield Vote(origin, judge, score)
+                yield NetworkVote(origin, judge, score)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Book) and self._scores == other._scores
 
     __hash__ = None  # type: ignore[assignment]
 
-    def add(self, vote: Vote) -> None:
+    def add(self, vote: NetworkVote) -> None:
         by_judge = self._scores.setdefault(vote.origin, {})
         if by_judge.get(vote.judge, -1.0) < vote.score:
             by_judge[vote.judge] = vote.score
@@ -147,7 +147,7 @@ class Book:
         for origin, by_judge in other._scores.items():
             if self._scores.get(origin) != by_judge:
                 for judge, score in by_judge.items():
-                    self.add(Vote(origin, judge, score))
+                    self.add(NetworkVote(origin, judge, score))
 
     def copy(self) -> Book:
         copied = Book()
@@ -191,7 +191,7 @@ def merits(book: Book) -> dict[str, Merit]:
     }
 
 
-def _fitted(votes: Sequence[Vote]) -> dict[str, float]:
+def _fitted(votes: Sequence[NetworkVote]) -> dict[str, float]:
     origins = sorted({vote.origin for vote in votes})
     judges = sorted({vote.judge for vote in votes})
     origin_V = np.searchsorted(origins, [vote.origin for vote in votes])
@@ -245,10 +245,10 @@ class Voter:
         A score that is NaN or above `WORST` is recorded as `WORST`.
         """
         score = score if score <= WORST else WORST
-        self.book.add(Vote(origin, self.node, score))
+        self.book.add(NetworkVote(origin, self.node, score))
         return score
 
-    def votes(self) -> Sequence[Vote]:
+    def votes(self) -> Sequence[NetworkVote]:
         """Returns all known votes, to be sent to other nodes."""
         return tuple(self.book)
 
@@ -259,7 +259,7 @@ class Voter:
         """
         for origin, judge, score in votes:
             if judge not in (self.node, origin):
-                self.book.add(Vote(origin, judge, score))
+                self.book.add(NetworkVote(origin, judge, score))
 
     def is_better(self, origin: str) -> bool:
         """Returns whether the votes rank `origin`'s networks above the best held here."""

@@ -184,7 +184,7 @@ def derive(secret: bytes, purpose: bytes, size: int = KEY_BYTES) -> bytes:
     return blake2b(secret, digest_size=size, person=purpose).digest()
 
 
-class KeyPair:
+class AgreementKeys:
     """An X25519 key pair from 32 random bytes."""
 
     def __init__(self, private: bytes) -> None:

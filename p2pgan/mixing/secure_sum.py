@@ -40,7 +40,7 @@ from p2pgan.mixing.secure_keys import (
     PUBLIC_BYTES,
     SECRET_BYTES,
     TAG_BYTES,
-    KeyPair,
+    AgreementKeys,
     Random,
     add_mask,
     derive,
@@ -79,7 +79,7 @@ class SumTerms:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Identity:
+class WorkerKeys:
     """Keys that authenticate workers to each other. The coordinator never holds the private keys.
 
     Without them, workers must trust the coordinator to relay public keys honestly.
@@ -139,11 +139,11 @@ class Masker:
     """
 
     def __init__(
-        self, place: int, terms: SumTerms, random: Random, identity: Identity | None = None
+        self, place: int, terms: SumTerms, random: Random, identity: WorkerKeys | None = None
     ) -> None:
         self._place, self._terms, self._random = place, terms, random
         self._identity = identity
-        self._channel = KeyPair(random(PRIVATE_BYTES))
+        self._channel = AgreementKeys(random(PRIVATE_BYTES))
         self._seed, self._own = draw(random), draw(random)
         self._pairwise = _pairwise(self._seed)
         self._said = 0
@@ -208,7 +208,7 @@ class Masker:
         identity = self._identity
         if identity is None:
             return dict.fromkeys(others, b"")
-        pair = KeyPair(identity.secret)
+        pair = AgreementKeys(identity.secret)
         return {other: pair.agree(identity.public_of(other)) for other in others}
 
     def _key(self, sender: int, receiver: int) -> bytes:
@@ -371,12 +371,12 @@ class Unmasker:
             raise _miscounted(self._terms, count)
 
 
-def _pairwise(seed: int) -> KeyPair:
+def _pairwise(seed: int) -> AgreementKeys:
     """Derives the key pair from which a worker's pairwise masks are generated."""
-    return KeyPair(derive(_bytes(seed), b"mask keys", PRIVATE_BYTES))
+    return AgreementKeys(derive(_bytes(seed), b"mask keys", PRIVATE_BYTES))
 
 
-def _common_key(pair: KeyPair, introduction: bytes, digest: bytes) -> bytes:
+def _common_key(pair: AgreementKeys, introduction: bytes, digest: bytes) -> bytes:
     """Returns the key of the mask that one of two workers adds and the other subtracts.
 
     `pair` is one worker's key pair, `introduction` the other's message with its public keys, and
@@ -471,7 +471,7 @@ class Masks:
         mask that belongs to that name.
         """
         self._node, self._boot, self._secret, self._public_of = node, boot, secret, public_of
-        self._pair = KeyPair(derive(self._of(boot), b"sum keys", PRIVATE_BYTES))
+        self._pair = AgreementKeys(derive(self._of(boot), b"sum keys", PRIVATE_BYTES))
 
     @property
     def public(self) -> bytes:
@@ -486,7 +486,7 @@ class Masks:
         agreed = self._pair.agree(public[:-1] + bytes([public[-1] & ~_BOUND]) if public else public)
         if self._public_of is None:
             return agreed
-        return agreed + KeyPair(self._secret).agree(self._public_of(node) or b"")
+        return agreed + AgreementKeys(self._secret).agree(self._public_of(node) or b"")
 
     def accepts(self, public: bytes, node: str = "") -> bool:
         """Returns whether a pairwise mask can be derived from another node's public key."""

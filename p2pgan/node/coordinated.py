@@ -31,7 +31,7 @@ from p2pgan.node.work.fl_gan import (
     ModelWork,
     UpdateWork,
 )
-from p2pgan.node.work.gossip import Row
+from p2pgan.node.work.gossip import CohortRow
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.plan.findings import CHECK_S, checks_at_the_end
 from p2pgan.plan.loaded import LoadedPlan
@@ -101,7 +101,7 @@ class _FlGan:
         work = (MaskedModelWork if self._config.secure else plain)(self.plan, self.place)
         return work.in_this_thread, work.snapshot()
 
-    def worker_work(self, row: Row | None) -> NodeWork:
+    def worker_work(self, row: CohortRow | None) -> NodeWork:
         return (MaskedUpdateWork if self._config.secure else UpdateWork)(self.plan, self.place, row)
 
 
@@ -158,7 +158,7 @@ class _MdGan:
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
         return partial(GeneratorWork, self._parties, self.place), {}
 
-    def worker_work(self, row: Row | None) -> NodeWork:
+    def worker_work(self, row: CohortRow | None) -> NodeWork:
         del row
         return CriticWork(self._parties, self.place)
 
@@ -183,7 +183,7 @@ class _JointMdGan(_MdGan):
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
         return partial(md_gan.JointGeneratorWork, self._parties, self.place), {}
 
-    def worker_work(self, row: Row | None) -> NodeWork:
+    def worker_work(self, row: CohortRow | None) -> NodeWork:
         del row
         return md_gan.JointCriticWork(self._parties, self.place)
 
@@ -204,7 +204,7 @@ def machine_inputs(plan: LoadedPlan, place: NodePlace, known: KnownMembers | Non
 
 
 def work_of(
-    plan: LoadedPlan, place: NodePlace, row: Row | None = None
+    plan: LoadedPlan, place: NodePlace, row: CohortRow | None = None
 ) -> tuple[Callable[[], NodeWork], Snapshot]:
     """Returns a factory for the object that runs a coordinator's or worker's jobs.
 

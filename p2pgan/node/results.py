@@ -9,7 +9,7 @@ import torch
 from p2pgan.config.toml import to_tables
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.privacy import epsilon
-from p2pgan.gan.scoring.quality import Quality
+from p2pgan.gan.scoring.quality import MeasuredQuality
 from p2pgan.guarantee import read_ledger
 from p2pgan.mixing.averaging import consensus_distance
 from p2pgan.node.machine_inputs import has_partial_views, neighbors_of
@@ -22,7 +22,7 @@ from p2pgan.record.outcome import Facts
 from p2pgan.record.rundir import RunDirectory, records_of, skimmed
 from p2pgan.record.schema import Agreed, Problem, Scores, VectorSent
 from p2pgan.record.traffic import measure
-from p2pgan.results.summary import LastStep, Outcome, Standing, summary
+from p2pgan.results.summary import LastStepResult, Outcome, Standings, summary
 from p2pgan.types import COORDINATOR, Net
 from p2pgan.views.summary import gate_warnings, read_summary
 
@@ -72,7 +72,7 @@ def sum_up(
         iterations=logged.iterations,
         # A coordinator reports its workers' iterations, which must not be counted twice.
         node_iterations=sum(node.iterations for node in logged.nodes if node.node != COORDINATOR),
-        standing=Standing(
+        standing=Standings(
             scores=[(node.fid, node.ms) for node in logged.counted],
             of_all=[node.of_all for node in logged.counted if node.of_all is not None],
             consensus=consensus(plan, directory, counted),
@@ -143,7 +143,7 @@ def epsilon_of(plan: Plan, directory: RunDirectory) -> float | None:
 
 def last_step(
     plan: Plan, directory: RunDirectory, rounds: int, counted: Collection[str]
-) -> LastStep | None:
+) -> LastStepResult | None:
     """Returns the outcome of the final step (`--final`), or `None` if no node completed it.
 
     `rounds` is the number of training rounds that came before that step. `counted` are the nodes in
@@ -170,8 +170,10 @@ def last_step(
     votes, order = Counter(origins), plan.nodes.index
     origin = min(votes, key=lambda o: (-votes[o], order(o)), default=None)  # as in lockstep
     agreed = votes[origin] if origin is not None else None
-    before = Standing(scores=[scores[node] for node in plan.honest if node in scores], consensus={})
-    return LastStep(
+    before = Standings(
+        scores=[scores[node] for node in plan.honest if node in scores], consensus={}
+    )
+    return LastStepResult(
         step=step, rounds=last_round - rounds, agreed=agreed, origin=origin, before=before
     )
 
@@ -204,7 +206,7 @@ def consensus(
     return {net: consensus_distance(torch.stack([v[net] for v in saved])) for net in nets}
 
 
-def quality(plan: Plan, directory: RunDirectory) -> dict[str, Quality]:
+def quality(plan: Plan, directory: RunDirectory) -> dict[str, MeasuredQuality]:
     """Measures the final image quality of the nodes' saved generators, and returns it by node.
 
     Only the nodes selected for this measurement are included, if they have a checkpoint. The result

@@ -11,7 +11,7 @@ from typing import Final, Literal
 
 import numpy as np
 
-from p2pgan.mixing.last_step import Schedule, Voter, judges_of
+from p2pgan.mixing.last_step import ElectionSchedule, Voter, judges_of
 from p2pgan.mixing.peer_selection import push_targets, stops
 from p2pgan.node import coordinated
 from p2pgan.node.jobs import NodeWork
@@ -31,7 +31,7 @@ from p2pgan.node.machine_inputs import (
 )
 from p2pgan.node.saving import NodePlace, Resumption
 from p2pgan.node.vectors import Attacker, Differences, VectorEncoder, attacker_of, of_networks
-from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
+from p2pgan.node.work.gossip import CohortRow, CohortWork, own_cohort
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan import compatibility
 from p2pgan.plan.findings import CHECK_S, checks_at_the_end
@@ -84,7 +84,7 @@ def assemble(
     known: KnownMembers | None = None,
     listen: Callable[[NodeSettings], NodeSettings] = lambda settings: settings,
     *,
-    row: Row | None = None,
+    row: CohortRow | None = None,
 ) -> NodeParts:
     """Builds a node's state machine, and the other parts needed to run it in its role.
 
@@ -129,7 +129,7 @@ def machine_inputs(
 
 
 def _work_of(
-    plan: Plan, place: NodePlace, row: Row | None
+    plan: Plan, place: NodePlace, row: CohortRow | None
 ) -> tuple[Callable[[], NodeWork], Snapshot]:
     if plan.system.hubs:
         return coordinated.work_of(_with_data(plan), place, row)
@@ -339,7 +339,7 @@ def _last_step(
             result="same" if is_exact else "near" if config.defaults == "plain" else result,
         )
     are_copies = plan.codecs["G"].is_exact and not plan.model.sites
-    schedule = Schedule(plan.rehearsed_rounds)
+    schedule = ElectionSchedule(plan.rehearsed_rounds)
     return LastStepSettings(
         name="agree",
         bundles=(plan.algorithm.shared,),

@@ -35,7 +35,7 @@ from p2pgan.protocol.coordinator.settings import CoordinatorSettings, JoinSettin
 from p2pgan.protocol.events import Value
 from p2pgan.protocol.frames import Arrival, Digest
 from p2pgan.protocol.messages import MAX_VECTOR_BYTES, Member
-from p2pgan.protocol.settings import Masks, NodeSettings, PeerSettings
+from p2pgan.protocol.settings import MaskScheme, NodeSettings, PeerSettings
 from p2pgan.stored.logs import TAPE_FORMAT
 
 Plain = Sequence[Any]
@@ -320,7 +320,7 @@ class _Masks:
     is recorded.
     """
 
-    def __init__(self, masks: Masks, ask: Ask) -> None:
+    def __init__(self, masks: MaskScheme, ask: Ask) -> None:
         self._masks, self._ask = masks, ask
 
     @property

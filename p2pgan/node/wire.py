@@ -117,7 +117,7 @@ class Mark(msgspec.Struct, frozen=True):
 
 
 @dataclass(slots=True)
-class Flow:
+class FlowControl:
     """The flow control of one connection: an adaptive limit (window) on unconfirmed bytes.
 
     The receiver confirms bytes with `Credit` and `VectorAck` messages. The window stays between
@@ -324,7 +324,7 @@ class Outbox:
     items: list[Frames | QueuedVector] = field(default_factory=list)
     talk: list[Frames] = field(default_factory=list)
     """Membership messages, which go first."""
-    flow: Flow = field(default_factory=Flow)
+    flow: FlowControl = field(default_factory=FlowControl)
     under_way: QueuedVector | None = None
     """The vector that the latest frames belong to, if any."""
 

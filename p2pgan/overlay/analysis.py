@@ -43,14 +43,14 @@ FACTOR_COST_MAX: Final = 1_000_000_000
 """Maximum number of operations for a banded factorization."""
 
 
-class Gap(NamedTuple):
+class SpectralGap(NamedTuple):
     """The spectral gap `1 - |λ₂|`. If it is not exact, `value` is an upper bound."""
 
     value: float
     is_exact: bool = True
 
 
-def sparse_gap(w_NN: csr_array) -> Gap:
+def sparse_gap(w_NN: csr_array) -> SpectralGap:
     """Returns the spectral gap of a connected graph's symmetric, doubly stochastic mixing matrix.
 
     The graph must have at least two nodes. Lanczos iteration needs about `1 / sqrt(gap)` steps. The
@@ -64,13 +64,13 @@ def sparse_gap(w_NN: csr_array) -> Gap:
         w_NN.dot, count, STEPS_BEFORE_FACTORING if is_thin else steps, lambda value: 1 - value
     )
     if is_found or not is_thin:
-        return Gap(max(0.0, 1 - largest), is_found)
+        return SpectralGap(max(0.0, 1 - largest), is_found)
     inverse, is_found = _largest(_inverse_laplacian(w_NN), count, 2 * STEPS_BEFORE_FACTORING, abs)
     # By Gershgorin's theorem, no eigenvalue is closer to -1 than twice the smallest diagonal entry.
     if is_found and 1 / inverse <= 2 * w_NN.diagonal().min():
-        return Gap(1 / inverse)
+        return SpectralGap(1 / inverse)
     largest, is_found = _largest(w_NN.dot, count, steps, lambda value: 1 - value)
-    return Gap(max(0.0, min(1 - largest, 1 / inverse)), is_found)
+    return SpectralGap(max(0.0, min(1 - largest, 1 / inverse)), is_found)
 
 
 def _largest(
@@ -379,12 +379,12 @@ def consensus_rounds(gap: float) -> int | None:
     return 1 if gap >= 1 else math.ceil(math.log(LEFT) / math.log1p(-gap))
 
 
-def overlay_gap(overlay: Overlay) -> Gap:
+def overlay_gap(overlay: Overlay) -> SpectralGap:
     """Returns the spectral gap of the Metropolis-Hastings matrix, for an overlay of any size."""
     if len(overlay.nodes) <= DENSE_NODES_MAX:
-        return Gap(spectral_gap(metropolis_hastings(overlay)))
+        return SpectralGap(spectral_gap(metropolis_hastings(overlay)))
     if not nx.is_connected(overlay.graph):
-        return Gap(0.0)
+        return SpectralGap(0.0)
     return sparse_gap(sparse_metropolis_hastings(overlay))
 
 

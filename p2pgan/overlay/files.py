@@ -17,7 +17,7 @@ from p2pgan.text.reading import limited_depth, read_text
 
 
 @dataclass(frozen=True)
-class Format:
+class FileFormat:
     """An overlay file format. `parse` is `None` if the format can only be written."""
 
     suffixes: tuple[str, ...]
@@ -25,13 +25,13 @@ class Format:
     parse: Callable[[str, str], RawGraph] | None
 
 
-FORMATS: Mapping[str, Format] = {
-    "json": Format((".json",), nodelink.render, nodelink.parse),
-    "graphml": Format((".graphml",), markup.render_graphml, markup.parse_graphml),
-    "gexf": Format((".gexf",), markup.render_gexf, markup.parse_gexf),
-    "edges": Format((".edges", ".edgelist", ".txt"), edgelist.render, edgelist.parse),
-    "dot": Format((".dot", ".gv"), markup.render_dot, None),
-    "cytoscape": Format((".cyjs",), nodelink.render_cytoscape, nodelink.parse),
+FORMATS: Mapping[str, FileFormat] = {
+    "json": FileFormat((".json",), nodelink.render, nodelink.parse),
+    "graphml": FileFormat((".graphml",), markup.render_graphml, markup.parse_graphml),
+    "gexf": FileFormat((".gexf",), markup.render_gexf, markup.parse_gexf),
+    "edges": FileFormat((".edges", ".edgelist", ".txt"), edgelist.render, edgelist.parse),
+    "dot": FileFormat((".dot", ".gv"), markup.render_dot, None),
+    "cytoscape": FileFormat((".cyjs",), nodelink.render_cytoscape, nodelink.parse),
 }
 """All formats, by the name that `--format` takes."""
 

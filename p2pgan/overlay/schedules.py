@@ -230,7 +230,7 @@ def _wrong(overlay: Overlay, expected: str, got: object, round_: int = 0) -> Ove
     return OverlayError(expected=expected, got=f"`{str(got)[:80]}`", at=at)
 
 
-class Consensus(NamedTuple):
+class ConsensusSpeed(NamedTuple):
     """The speed at which a schedule reaches consensus."""
 
     rounds: int | None
@@ -241,7 +241,7 @@ class Consensus(NamedTuple):
     """Mean number of messages per node and round."""
 
 
-def consensus(schedule: Schedule, count: int, rng: np.random.Generator) -> Consensus:
+def consensus(schedule: Schedule, count: int, rng: np.random.Generator) -> ConsensusSpeed:
     """Measures how many rounds a communication schedule needs to bring `count` nodes to agreement.
 
     It simulates the averaging of random vectors. For a slow schedule, the result is extrapolated
@@ -262,7 +262,7 @@ def consensus(schedule: Schedule, count: int, rng: np.random.Generator) -> Conse
         rate = math.log(distances[played // 2] / last) / (played - played // 2)
         more = math.log(last / (LEFT * distances[0])) / rate if rate > 1e-12 else None
         rounds = None if more is None else played + math.ceil(more)
-    return Consensus(rounds, last <= 1e-9 * distances[0], messages / count / max(1, played))
+    return ConsensusSpeed(rounds, last <= 1e-9 * distances[0], messages / count / max(1, played))
 
 
 def _averaged(table: Round, values_NT: np.ndarray) -> np.ndarray:

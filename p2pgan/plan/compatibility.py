@@ -24,7 +24,7 @@ from p2pgan.plan.components import (
     RULE_KEYS,
     Choices,
     Clock,
-    Reader,
+    KeyReader,
     features,
     readers,
 )
@@ -477,7 +477,7 @@ def idle(config: RunConfig, clock: Clock | None, given: Collection[str]) -> dict
     return by_reason
 
 
-def _absent_readers(key: str, parts: Sequence[Reader]) -> list[str]:
+def _absent_readers(key: str, parts: Sequence[KeyReader]) -> list[str]:
     """Returns the titles of the parts of a run that use the setting `key`, if all of them are off.
 
     The list is empty if one of them is on, or if the setting belongs to no particular part.

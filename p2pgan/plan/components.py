@@ -360,7 +360,7 @@ def _of_coordinator(run: Choices) -> Iterator[Feature]:
             yield Feature("asynchronous feedback", keys, "gradient_feedback", "individual_updates")
 
 
-class Reader(NamedTuple):
+class KeyReader(NamedTuple):
     """A part of a run, with keys that have no effect unless a part that names them is on."""
 
     title: str
@@ -370,7 +370,7 @@ class Reader(NamedTuple):
     begin with it."""
 
 
-def readers(run: Choices) -> list[Reader]:
+def readers(run: Choices) -> list[KeyReader]:
     """Returns all parts that read keys of their own, whether or not this run has them."""
     config, clock, exchange = run.config, run.clock, run.config.exchange
     membership, virtual = config.membership, config.virtual
@@ -387,89 +387,89 @@ def readers(run: Choices) -> list[Reader]:
     faults = {"pauses": "pause_s", "partitions": "partition_s"}
     faults |= {"freezes": "freeze_s", "full_disks": "full_disk_s", "crash": "restart_s"}
     return [
-        Reader(
+        KeyReader(
             "virtual time and daemons",
             run.has_own_pace,
             "membership. gate. exchange.staleness swap.wait_s fl.send coordinator.deadline_ "
             "coordinator.lost_after_s coordinator.wait_s coordinator.checkpoint_every "
             "daemon.wait_s daemon.drain_s daemon.chunk_bytes daemon.checkpoint_every",
         ),
-        Reader(
+        KeyReader(
             "daemons",
             clock == "daemons",
             "keys daemon.threads daemon.checkpoint_s daemon.stalled_s daemon.http daemon.tape_mb "
             "daemon.readers daemon.relays daemon.start_wait_s edition start_fingerprint",
         ),
-        Reader("simulations", clock != "daemons", "engine.threads engine.block_nodes"),
-        Reader("lockstep", run.is_lockstep, "engine.checkpoint_every engine.resumable"),
-        Reader("`torchrun`", clock == "torchrun", "engine.rank_timeout_s"),
-        Reader("virtual time", clock == "virtual", "virtual."),
-        Reader(
+        KeyReader("simulations", clock != "daemons", "engine.threads engine.block_nodes"),
+        KeyReader("lockstep", run.is_lockstep, "engine.checkpoint_every engine.resumable"),
+        KeyReader("`torchrun`", clock == "torchrun", "engine.rank_timeout_s"),
+        KeyReader("virtual time", clock == "virtual", "virtual."),
+        KeyReader(
             "trained networks",
             virtual.train == "networks" or clock != "virtual",
             "train. privacy. site. model dataset data classes images partition size start_from "
             "withdrawn_slots batch_size score.scorer score.samples samples.",
         ),
-        Reader("differential privacy", bool(run.privacy), "privacy.delta privacy.budget"),
-        Reader("DP-SGD", bool(run.privacy) and run.task != "mixture", "privacy.clip"),
-        Reader(_PENALTY, _has_penalty(config), "train.gradient_penalty"),
-        Reader(
+        KeyReader("differential privacy", bool(run.privacy), "privacy.delta privacy.budget"),
+        KeyReader("DP-SGD", bool(run.privacy) and run.task != "mixture", "privacy.clip"),
+        KeyReader(_PENALTY, _has_penalty(config), "train.gradient_penalty"),
+        KeyReader(
             "pushes (`exchange.draw=push`)",
             is_pushing or not may_permute or (pushes_unasked and exchange.draw != "permutation"),
             "exchange.fanout",
         ),
-        Reader("permutations", may_permute and not is_pushing, "exchange.fixed_points"),
-        Reader(
+        KeyReader("permutations", may_permute and not is_pushing, "exchange.fixed_points"),
+        KeyReader(
             "pairs in virtual time or with daemons",
             exchange.draw == "pairs" and run.has_own_pace,
             "exchange.round_max",
         ),
-        Reader(
+        KeyReader(
             "a last step at the nodes' own pace",
             config.final != "none" and run.reads("final") and run.has_own_pace,
             "daemon.final_",
         ),
-        Reader(
+        KeyReader(
             "discriminators that are averaged",
             config.algorithm not in ("gossip-sites", "gossip-feedback"),
             "robust.discriminator",
         ),
-        Reader(
+        KeyReader(
             "an attack that forges vectors",
             is_attacked and run.forges_vectors,
             "attack.strength attack.nets",
         ),
-        Reader(
+        KeyReader(
             "randomly chosen attackers", is_attacked and not config.attack.members, "attack.nodes"
         ),
-        Reader("secure aggregation", config.fl.secure, "fl.secure_limit"),
-        Reader(
+        KeyReader("secure aggregation", config.fl.secure, "fl.secure_limit"),
+        KeyReader(
             "`fl.fraction` in virtual time or with daemons",
             config.fl.fraction != 1 and run.has_own_pace,
             "fl.over_selection",
         ),
-        Reader("`judges.rule=mean`", config.judges.rule == "mean", "md.batches"),
-        Reader(
+        KeyReader("`judges.rule=mean`", config.judges.rule == "mean", "md.batches"),
+        KeyReader(
             "`md.batches=log`",
             config.judges.rule == "mean" and config.md.batches == "log",
             "md.logarithm",
         ),
-        Reader("discriminators that move", config.md.moves, "md.moments"),
-        Reader(
+        KeyReader("discriminators that move", config.md.moves, "md.moments"),
+        KeyReader(
             "failure detection (`membership.preset`)",
             detects_failures and not run.has_coordinator,
             "membership.probe_s membership.timeout_s membership.helpers membership.suspicion "
             "membership.rumor_s membership.mend",
         ),
-        Reader("runs without `score.every`", config.score.every is None, "score.times"),
-        Reader("`score.final_samples`", bool(config.score.final_samples), "score.final_nodes"),
-        Reader(
+        KeyReader("runs without `score.every`", config.score.every is None, "score.times"),
+        KeyReader("`score.final_samples`", bool(config.score.final_samples), "score.final_nodes"),
+        KeyReader(
             "a data set that is split into shards",
             not _has_sites(config) and config.data is None,
             "partition",
         ),
         *(
-            Reader(
+            KeyReader(
                 f"`virtual.{fault}`",
                 bool(run.changed(f"virtual.{fault}", "virtual.preset")),
                 f"virtual.{length}",

@@ -19,7 +19,7 @@ from p2pgan.config.scorers import TESTS_MIN
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.latents import IMAGES_AT_ONCE, asked_classes, even_latents, generated, owners
-from p2pgan.gan.scoring.quality import Quality, Yardstick
+from p2pgan.gan.scoring.quality import MeasuredQuality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import Reference, Scores, activations, mean_scores
 from p2pgan.plan.plan import Plan
@@ -47,7 +47,7 @@ class Draws:
         self._activations: dict[Hashable, tuple[Tensor, Tensor] | None] = {}
         """Nodes with one generator and their own test images share these, but not their scores."""
         self._scores: dict[Hashable, Scores] = {}
-        self._qualities: dict[Hashable, Quality] = {}
+        self._qualities: dict[Hashable, MeasuredQuality] = {}
 
     def scores(
         self,
@@ -79,10 +79,10 @@ class Draws:
             del self._scores[asked]
         return _kept(self._scores, asked, measure, _SCORES_KEPT)
 
-    def quality(self, generators: Generators, yardstick: Yardstick) -> Quality:
+    def quality(self, generators: Generators, yardstick: Yardstick) -> MeasuredQuality:
         """Returns all quality metrics, on `score.final_samples` images."""
 
-        def measure() -> Quality:
+        def measure() -> MeasuredQuality:
             count = self._plan.config.score.final_samples
             images_KCHW = self._images(generators, self._drawn(count, 0))
             return yardstick.quality(images_KCHW, _classes=self._classes)

@@ -52,7 +52,7 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.notes import Say, unheard
 
 
-class Facts(NamedTuple):
+class RunFacts(NamedTuple):
     """What a run learns from its overlay and its images."""
 
     overlay: Overlay
@@ -70,7 +70,7 @@ def gathered(
     stored: Sequence[Split] | None = None,
     *,
     is_coordinator: bool = False,
-) -> Facts:
+) -> RunFacts:
     """Loads the images of all nodes, from their own data sets or from a common one."""
     if is_coordinator and system_of(config).hubs:
         return _for_coordinator(config, data_dir, say)
@@ -86,7 +86,7 @@ def check_images(config: RunConfig, data_dir: Path) -> None:
 
 def _from_shared(
     config: RunConfig, data_dir: Path, say: Say, stored: Sequence[Split] | None
-) -> Facts:
+) -> RunFacts:
     """Loads one data set and splits it into a shard for each node."""
     pair = model(config.model or "")
     images = shared_images(config, pair.image_shape, data_dir, say, stored)
@@ -111,7 +111,7 @@ def _from_shared(
     sites = {node: (shard, None) for node, shard in zip(overlay.nodes, shards, strict=True)}
     images = _protected(config, replace(images, sites=sites), classes, say)
     check_shards([shard for shard, _ in images.sites.values()], fewest, overlay.nodes)
-    return Facts(overlay, images, classes, config.dataset)
+    return RunFacts(overlay, images, classes, config.dataset)
 
 
 def _check_fits(config: RunConfig, data: Dataset, classes: tuple[str, ...]) -> None:
@@ -150,7 +150,7 @@ def _fewest_images(config: RunConfig, pair: Model) -> int:
     return min(batch_size, pair.batch_size) if pair.kind.traits.has_large_batch else batch_size
 
 
-def _from_own(config: RunConfig, say: Say, stored: Sequence[Split] | None) -> Facts:
+def _from_own(config: RunConfig, say: Say, stored: Sequence[Split] | None) -> RunFacts:
     """Loads a separate data set for each node."""
     pair, declared = model(config.model or ""), _declaring(config)
     images = image_product.own_images(declared, pair.image_shape, say, stored)
@@ -167,7 +167,7 @@ def _from_own(config: RunConfig, say: Say, stored: Sequence[Split] | None) -> Fa
     # A time limit may yet take back a large batch, so the warning goes by the small one.
     shards = {node: shard for node, (shard, _) in images.sites.items()}
     check_small(config, shards, _fewest_images(config, pair), say)
-    return Facts(overlay, images, classes, source_of(config))
+    return RunFacts(overlay, images, classes, source_of(config))
 
 
 def _declaring(config: RunConfig) -> RunConfig:
@@ -212,7 +212,7 @@ def _for_outputs(config: RunConfig, images: RunImages) -> RunImages:
     return numbered(images, objective.outputs[0])
 
 
-def _for_coordinator(config: RunConfig, data_dir: Path, say: Say) -> Facts:
+def _for_coordinator(config: RunConfig, data_dir: Path, say: Say) -> RunFacts:
     """Loads a coordinator's test images, if there are any. It needs no training images."""
     shape, classes = model(config.model or "").image_shape, config.classes
     if has_own(config):
@@ -228,7 +228,7 @@ def _for_coordinator(config: RunConfig, data_dir: Path, say: Say) -> Facts:
     overlay, run = system_of(config).overlay(), Choices(config, algorithm(config.algorithm))
     refuse(of_coordinator_without_images(run), run)
     _check_fits(config, images.dataset, classes)
-    return Facts(overlay, images, classes, OWN if has_own(config) else config.dataset)
+    return RunFacts(overlay, images, classes, OWN if has_own(config) else config.dataset)
 
 
 def with_worker(plan: LoadedPlan, node: str, since: int) -> LoadedPlan:

@@ -25,7 +25,7 @@ from p2pgan.errors import CheckpointError
 from p2pgan.files import is_file
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
-from p2pgan.gan.family import Setup, SiteImages
+from p2pgan.gan.family import Setup, ShardedImages
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.judges import Asking
 from p2pgan.gan.latents import LatentSource, LatentStreams
@@ -327,7 +327,7 @@ class LoadedPlan(Plan):
         own, shards = self.lessons, {node: self.shards[node] for node in nodes}
         return Setup(
             config=self.config,
-            data=SiteImages(own.images, own.labels, shards, own.patients, own.masks),
+            data=ShardedImages(own.images, own.labels, shards, own.patients, own.masks),
             table=self.size_table,
             device=self.device,
             given=self.given_vectors.get("G"),

@@ -144,7 +144,7 @@ def completed(model: Model, config: RunConfig) -> Model:
     return model.completion.from_data(inputs)
 
 
-class Batch(NamedTuple):
+class TaskBatch(NamedTuple):
     """A batch for a task, with its number of examples."""
 
     own: Any
@@ -155,7 +155,7 @@ class Batch(NamedTuple):
 
 def example_batches(
     plan: LoadedPlan, node: str, count: int, *, is_held_out: bool
-) -> Iterator[Batch]:
+) -> Iterator[TaskBatch]:
     """Yields all of a node's held-out or training examples, or `count` that are evenly spread."""
     size, data = plan.config.batch_size or 1, plan.dataset
     if plan.streams:
@@ -163,7 +163,7 @@ def example_batches(
         if not own._is_indexed:
             for batch in own.some(size, count, is_held_out=is_held_out):
                 tensors = (one for one in tree_leaves(batch) if isinstance(one, Tensor))
-                yield Batch(batch, next((len(one) for one in tensors if one.dim()), 1))
+                yield TaskBatch(batch, next((len(one) for one in tensors if one.dim()), 1))
             return
         chosen, read = own._indices(is_held_out=is_held_out), own.batch_at
     elif is_held_out or node not in plan.shards:
@@ -177,7 +177,7 @@ def example_batches(
     for start in range(0, len(chosen), size):
         part = chosen[start : start + size]
         filled = np.resize(np.roll(chosen, -start), size)
-        yield Batch(read(part), len(part), partial(read, filled) if len(part) < size else None)
+        yield TaskBatch(read(part), len(part), partial(read, filled) if len(part) < size else None)
 
 
 def _read(model: Model, inputs: np.ndarray, targets: np.ndarray, chosen: np.ndarray) -> Any:
@@ -267,7 +267,7 @@ def _metrics(
     return means, max(sizes.values(), default=0)
 
 
-def _measured(measure: Callable[[Any], dict[str, float]], batch: Batch) -> dict[str, float]:
+def _measured(measure: Callable[[Any], dict[str, float]], batch: TaskBatch) -> dict[str, float]:
     """Returns a batch's metrics. A short batch is filled up if the task cannot take it."""
     if batch.filled is None:
         return measure(batch.own)

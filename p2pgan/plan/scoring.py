@@ -26,7 +26,7 @@ from p2pgan.gan.latents import images
 from p2pgan.gan.model import Model
 from p2pgan.gan.scoring import merit
 from p2pgan.gan.scoring import sums as sums_module
-from p2pgan.gan.scoring.quality import Quality, Yardstick
+from p2pgan.gan.scoring.quality import MeasuredQuality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import (
     KnownReference,
@@ -200,7 +200,7 @@ class Scoring:
         """Scores the pooled samples of some generators against the common test images."""
         return self._draws.scores(generators, self.reference, draws=draws)
 
-    def _pool_quality(self, generators: Generators) -> Quality:
+    def _pool_quality(self, generators: Generators) -> MeasuredQuality:
         return self._draws.quality(generators, self.yardstick)
 
     def score_images(self, images_KCHW: Tensor, real: Reference | None = None) -> Scores:
@@ -397,11 +397,11 @@ class Scoring:
         """The nodes whose generators get the full quality evaluation at the end of the run."""
         return spread_out(self._honest_generators, self.plan.config.score.final_nodes)
 
-    def quality(self, vector_P: Tensor, node: str) -> Quality:
+    def quality(self, vector_P: Tensor, node: str) -> MeasuredQuality:
         """Computes FID, precision, recall and more from `score.final_samples` generated images."""
         return self._draws.quality({node: vector_P}, self.yardstick)
 
-    def quality_real(self) -> Quality:
+    def quality_real(self) -> MeasuredQuality:
         """Returns the quality metrics of real training images, as a perfect generator's baseline.
 
         The distance to the nearest training image is measured on test images instead, since it

@@ -31,7 +31,7 @@ from p2pgan.pixels import Indices
 from p2pgan.plan import compatibility
 from p2pgan.plan.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.plan.components import Clock
-from p2pgan.plan.facts import Facts, gathered
+from p2pgan.plan.facts import RunFacts, gathered
 from p2pgan.plan.implied import declared_classes, with_batch, with_model
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_step import plan_class, streams_of
@@ -105,7 +105,7 @@ def _checked(config: RunConfig, clock: Clock | None) -> RunConfig:
     return with_batch(implied)
 
 
-def _of_facts(config: RunConfig, facts: Facts) -> RunConfig:
+def _of_facts(config: RunConfig, facts: RunFacts) -> RunConfig:
     """Returns `config` with what its images have told, and without the path of a node's own."""
     site = msgspec.structs.replace(config.site, plan=facts.images.plan or config.site.plan)
     privacy = config.privacy

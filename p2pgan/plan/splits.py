@@ -24,7 +24,7 @@ NAME: Final = "split.json"
 FORMAT: Final = 1
 
 
-class _Site(msgspec.Struct):
+class _SiteSplit(msgspec.Struct):
     node: str
     """Empty if all nodes share one data set."""
     tests: list[str]
@@ -33,10 +33,10 @@ class _Site(msgspec.Struct):
 
 class _File(msgspec.Struct):
     format: int
-    sites: list[_Site]
+    sites: list[_SiteSplit]
 
 
-class _Version(msgspec.Struct):
+class _Format(msgspec.Struct):
     format: int
 
 
@@ -61,7 +61,9 @@ def record_split(plan: LoadedPlan, node: str | None, directory: RunDirectory) ->
         if has_trained:
             tests = tests.intersection(one for site in earlier for one in site.tests)
         # With this digest, whoever knows all training images but one could find that one.
-        sites.append(_Site(owner, sorted(tests), "" if plan.config.privacy.is_on else training))
+        sites.append(
+            _SiteSplit(owner, sorted(tests), "" if plan.config.privacy.is_on else training)
+        )
     _write(folder / NAME, sites)
 
 
@@ -102,9 +104,9 @@ def forget_split(directory: RunDirectory, node: str) -> None:
         _write(directory.path / NAME, [site for site in sites if site.node != node])
 
 
-def _sites(path: Path) -> list[_Site]:
+def _sites(path: Path) -> list[_SiteSplit]:
     try:
-        version = read_json(path, _Version, RecordError)
+        version = read_json(path, _Format, RecordError)
         if version is None or version.format <= FORMAT:
             return (read_json(path, _File, RecordError) or _File(FORMAT, [])).sites
     except RecordError as error:
@@ -114,6 +116,6 @@ def _sites(path: Path) -> list[_Site]:
     raise RecordError(message=message, at=str(path), hint="upgrade p2pgan")
 
 
-def _write(path: Path, sites: Sequence[_Site]) -> None:
+def _write(path: Path, sites: Sequence[_SiteSplit]) -> None:
     with made_whole(path, RecordError) as part, private(part) as file:
         file.write(msgspec.json.encode(_File(FORMAT, [*sites])))

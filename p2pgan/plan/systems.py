@@ -239,7 +239,7 @@ class Star(System):
         return data_name, nodes, sorted(s for s in common if s[0] not in OWN_WITH_COORDINATOR)
 
 
-class FlGan(Star):
+class FlGanSystem(Star):
     """The coordinator averages the networks of some workers in every round."""
 
     consensus_nets = ()
@@ -269,7 +269,7 @@ class FlGan(Star):
         return super().collapse_hint
 
 
-class MdGan(Star):
+class MdGanSystem(Star):
     """The coordinator trains the only generator, and the workers hold discriminators."""
 
     consensus_nets = ("D",)
@@ -311,8 +311,8 @@ class MdGan(Star):
 
 _SYSTEMS: Final[Mapping[Family, type[System]]] = {
     "pooled": Centralised,
-    "federated": FlGan,
-    "split": MdGan,
+    "federated": FlGanSystem,
+    "split": MdGanSystem,
 }
 
 

@@ -169,7 +169,7 @@ class Weighting(Protocol):
         """Restores this node's mixing weight from a checkpoint."""
 
 
-class Voter(Protocol):
+class VotingRule(Protocol):
     """The voting rule by which the nodes choose one node's model after training.
 
     `p2pgan.mixing.last_step.Voter` implements this.
@@ -211,7 +211,7 @@ round. Returns a reason from `gate.FAULTS`, or an empty string if the vector is 
 """
 
 
-class Masks(Protocol):
+class MaskScheme(Protocol):
     """The cryptography of a secure sum: random masks hide each node's values but not their total.
 
     `p2pgan.mixing.secure_sum.Masks` implements this. A `roster` argument maps the ids of the
@@ -255,7 +255,7 @@ class Masks(Protocol):
 class SumSettings:
     """The settings of the secure sum of test-image statistics."""
 
-    masks: Masks
+    masks: MaskScheme
     bytes: int
     """The size of one node's sums, which is also the size of the total."""
     most: int
@@ -298,7 +298,7 @@ class LastStepSettings:
     rounds: int
     result_bytes: int
     """The size of the generator as float32."""
-    voter: Voter | None = None
+    voter: VotingRule | None = None
     """The voting rule that selects one model; `None` if the nodes average their models."""
     stage: Callable[[int], str] = lambda round_: "spreading"
     """Returns the stage of a round (counted from 1): `judging`, `counting` or `spreading`."""

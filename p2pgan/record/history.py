@@ -20,7 +20,7 @@ from p2pgan.record.scores import (
     BY_CHANCE,
     Comparability,
     LatestScores,
-    Score,
+    LoggedScore,
     ScoreCurve,
     ScorePoint,
     initial_fid,
@@ -223,7 +223,7 @@ class RunHistory:
         any last step (`final`).
         """
         is_of_all = not self.is_virtual or self.curve.last().keys() == {COORDINATOR}
-        last = [*map(Score.of, self.counted().values())]
+        last = [*map(LoggedScore.of, self.counted().values())]
         points = self.curve.points_at(None if is_of_all else self._looks, last)
         if not self.is_virtual:
             return [replace(one, time_s=None) for one in points]

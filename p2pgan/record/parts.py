@@ -222,7 +222,7 @@ class LineBlock(NamedTuple):
     """The number of line ends."""
 
 
-class Lines:
+class LogLines:
     """Reads the complete lines of a log: first its rotated files, then the current one.
 
     The log may still grow, or not exist yet. No file stays open between reads, since there may be

@@ -39,7 +39,7 @@ _time: Final = itemgetter(0)
 
 
 @dataclass(slots=True)
-class _Node:
+class _Presence:
     own: NodeState = "unknown"
     """Its state without the faults that a simulator holds it in, and without its peers' doubts."""
     faults: list[NodeState] = field(default_factory=list)
@@ -68,7 +68,7 @@ class Presence:
         """When a node had lost a peer. The last span is endless if it still has."""
         self.restarts, self.deaths = Counter[str](), Counter[str]()
         """How often each node was started again, and how often it had died before."""
-        self._nodes: defaultdict[str, _Node] = defaultdict(_Node)
+        self._nodes: defaultdict[str, _Presence] = defaultdict(_Presence)
         self._settled: dict[str, Change] = {}
         self._broken: set[tuple[str, str]] = set()
         """The links that have no connection, so that no rumor ends their loss."""
@@ -292,7 +292,7 @@ class Presence:
         self._settled, self._running = {}, set()
 
 
-def _death_s(node: _Node) -> float:
+def _death_s(node: _Presence) -> float:
     """Returns when a node has died at the earliest, or when a peer has noticed it."""
     return node.seen_s if node.missed_s == math.inf else node.missed_s
 

@@ -18,7 +18,7 @@ import msgspec
 
 from p2pgan.errors import RecordError
 from p2pgan.record.order import Gulps, LogMerger
-from p2pgan.record.parts import BROKEN, SEAM, LineBlock, Lines, is_there, members_of, old_parts
+from p2pgan.record.parts import BROKEN, SEAM, LineBlock, LogLines, is_there, members_of, old_parts
 from p2pgan.record.schema import KINDS, LINES, SCHEMA, AnyBody, Envelope, Record, Unknown, encode
 from p2pgan.stored.logs import Conversion, is_readable, version_error
 from p2pgan.temporary import temporary_folder
@@ -90,7 +90,7 @@ def skimmed_gulps(paths: Iterable[Path]) -> Gulps:
             yield records[begin : begin + GULP]
 
 
-def skimmed_on(lines: Lines) -> Gulps:
+def skimmed_on(lines: LogLines) -> Gulps:
     """Yields batches of the records that the line reader `lines` has not returned yet.
 
     They are neither checked nor converted. It yields nothing if the log does not exist.
@@ -102,7 +102,7 @@ class Follower:
     """Follows a growing log, which need not exist yet."""
 
     def __init__(self, path: Path) -> None:
-        self._lines = Lines(path)
+        self._lines = LogLines(path)
         self._run = _OneRun(set())
 
     @property
@@ -112,7 +112,7 @@ class Follower:
 
     def skip(self) -> None:
         """Skips to the end of the log."""
-        self._lines = Lines(self._lines.log, after=max(old_parts(self._lines.log), default=0))
+        self._lines = LogLines(self._lines.log, after=max(old_parts(self._lines.log), default=0))
         while self._lines.take() is not None:
             pass
 
@@ -188,10 +188,10 @@ def _merged(paths: Iterable[Path], decode: Decode) -> Gulps:
 def _present(path: Path, decode: Decode, run: _OneRun) -> Gulps:
     if not is_there(path):
         raise _unreadable(path, os.strerror(errno.ENOENT))
-    yield from _gulps(Lines(path), decode, run)
+    yield from _gulps(LogLines(path), decode, run)
 
 
-def _gulps(lines: Lines, decode: Decode, run: _OneRun | None = None) -> Gulps:
+def _gulps(lines: LogLines, decode: Decode, run: _OneRun | None = None) -> Gulps:
     try:
         while (chunk := lines.take()) is not None:
             if chunk.lines.strip(_BLANK):  # an empty batch would signal the end of the log

@@ -145,7 +145,7 @@ class OfAll(NamedTuple):
     images: int
 
 
-class Score(msgspec.Struct, frozen=True, gc=False):
+class LoggedScore(msgspec.Struct, frozen=True, gc=False):
     """The values of one `scores` log record that are needed to plot scores over time."""
 
     fid: float | None
@@ -177,16 +177,16 @@ class ScoreCurve:
     """Groups the nodes' scores by iteration or time, to give their mean and spread over time."""
 
     def __init__(self) -> None:
-        self._held: dict[float, dict[str, Score]] = {}
+        self._held: dict[float, dict[str, LoggedScore]] = {}
         """Individual scores by iterations or virtual time."""
         self._count = 0
         self._points: dict[float, ScorePoint] = {}
         """Aggregated points, whose individual scores are no longer kept."""
-        self._last: dict[str, tuple[float, Score]] = {}
+        self._last: dict[str, tuple[float, LoggedScore]] = {}
 
     def add(self, when: float, node: str, body: schema.Scores) -> None:
         """Adds a node's scores at `when`, which is an iteration or a simulated time."""
-        score = Score.of(body)
+        score = LoggedScore.of(body)
         if node not in self._last or when >= self._last[node][0]:
             self._last[node] = when, score
         if when in self._points:
@@ -200,7 +200,7 @@ class ScoreCurve:
             self._count -= len(together)
             self._points[first] = point_of(together.values())
 
-    def last(self) -> dict[str, Score]:
+    def last(self) -> dict[str, LoggedScore]:
         """Returns the latest score of each node."""
         return {node: score for node, (_, score) in self._last.items()}
 
@@ -209,7 +209,7 @@ class ScoreCurve:
         return dict(sorted((self._points | held).items()))
 
     def points_at(
-        self, looks: Container[float] | None, last: Collection[Score]
+        self, looks: Container[float] | None, last: Collection[LoggedScore]
     ) -> list[ScorePoint]:
         """Returns the score curve as points in order, each with its moment as `time_s`.
 
@@ -231,7 +231,7 @@ class ScoreCurve:
         ]
 
 
-def point_of(scores: Collection[Score]) -> ScorePoint:
+def point_of(scores: Collection[LoggedScore]) -> ScorePoint:
     """Returns the mean and range of some nodes' scores."""
     return ScorePoint(
         iterations=max(score.iterations for score in scores),

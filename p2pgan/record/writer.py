@@ -23,7 +23,7 @@ from p2pgan.files import NO_ROOM, inherit_privacy, made_whole, with_room, write_
 from p2pgan.record.parts import (
     GZIP,
     HEAD_BYTES,
-    Lines,
+    LogLines,
     is_plain,
     latest_part,
     old_part,
@@ -44,7 +44,7 @@ def rewind(log: Path, records: int) -> None:
     latest = latest_part(log)
     with made_whole(log, RecordError) as new, new.open("wb") as file:
         part, size = _end_of(log, records)
-        lines = Lines(log, after=part)
+        lines = LogLines(log, after=part)
         while (left := size - file.tell()) and (chunk := lines.take()):
             file.write(chunk.lines[:left])
     while later := [path for number, path in old_parts(log).items() if number > part]:
@@ -59,7 +59,7 @@ def _end_of(log: Path, records: int) -> tuple[int, int]:
     The position is (number of the last rotated file that lies wholly before it, byte offset in the
     following file). Raises `RecordError` if the log has fewer records.
     """
-    lines, left = Lines(log), records
+    lines, left = LogLines(log), records
     numbers = {path: number for number, path in old_parts(log).items()}
     for chunk in iter(lines.take, None):
         if left <= chunk.number:
@@ -102,7 +102,7 @@ KEPT_MAX: Final = 1_000_000
 """The queue length at which the caller blocks: 300 MB, or hours of a node's log."""
 
 
-class Line(msgspec.Struct, frozen=True, gc=False):
+class EncodedRecord(msgspec.Struct, frozen=True, gc=False):
     """One encoded record."""
 
     data: bytes
@@ -126,7 +126,7 @@ class WriteBehind:
         self._append = append
         self._turn = threading.Condition()
         self._thread: threading.Thread | None = None
-        self._waiting: deque[Line] = deque()
+        self._waiting: deque[EncodedRecord] = deque()
         self._in_hand = 0
         """Lines that are being written."""
         self._is_closing = False
@@ -142,7 +142,7 @@ class WriteBehind:
         self._dropped: Counter[str] = Counter()
         """Lesser lines that were left out, by kind."""
 
-    def add(self, lines: list[Line]) -> None:
+    def add(self, lines: list[EncodedRecord]) -> None:
         """Queues lines to be written after all earlier ones."""
         with self._turn:
             if self._thread is None:
@@ -212,7 +212,7 @@ class WriteBehind:
                 self._thread = None
                 self._turn.notify_all()
 
-    def _take(self) -> list[Line]:
+    def _take(self) -> list[EncodedRecord]:
         """Marks the previous batch of lines as written, then waits for the next and returns it.
 
         An empty list means that the writer is closing and nothing is left to write.
@@ -385,7 +385,7 @@ class LogFile:
             return
         old = old_parts(self._path)
         self._unseen = list(old.values())
-        lines = Lines(self._path, after=max(old, default=0))
+        lines = LogLines(self._path, after=max(old, default=0))
         for record in chain.from_iterable(skimmed_on(lines)):
             self._next_seq[record.node] = record.seq + 1
         self._end, self._is_torn = lines.offset, True
@@ -485,7 +485,7 @@ class RecordWriter:
         self._path, self._run, self._node = path, run, node
         self._wall, self._time_s = wall, time_s
         self._flush_every = flush_every
-        self._waiting: list[Line] = []
+        self._waiting: list[EncodedRecord] = []
         self._file = LogFile(path)
         context = copy_context()  # so the thread knows whether to wait for disk space
         self._behind = WriteBehind(
@@ -528,7 +528,9 @@ class RecordWriter:
             clock=clock,
         )
         fields = encode(body)[len(_TAG) + len(kind) :]
-        self._waiting.append(Line(encode(head)[:-1] + fields + b"\n", kind, kind in LESSER))
+        self._waiting.append(
+            EncodedRecord(encode(head)[:-1] + fields + b"\n", kind, kind in LESSER)
+        )
         if len(self._waiting) >= self._flush_every:
             self.flush()
 

@@ -105,7 +105,7 @@ class Request:
         )
 
 
-class Start(NamedTuple):
+class PlannedStart(NamedTuple):
     """A plan, and how it is to be run."""
 
     plan: Plan
@@ -124,7 +124,7 @@ class Start(NamedTuple):
 
 def plan_run(
     request: Request, say: Say, briefing: Say | None = None, start_s: float | None = None
-) -> Start:
+) -> PlannedStart:
     """Chooses a run's open settings, reads its images, and fits it to its time limit.
 
     Args:
@@ -151,7 +151,7 @@ def plan_run(
     with reading_progress(briefing or unheard):
         plan = prepared(config, clock, tell, daemon)
     if not isinstance(plan, LoadedPlan):
-        return Start(plan, clock, None, chosen.reasons)
+        return PlannedStart(plan, clock, None, chosen.reasons)
     is_warned = request.is_new or not daemon
     if is_warned and (line := failure_warning(plan, request.config, clock, request.title)):
         say(line)
@@ -161,13 +161,13 @@ def plan_run(
     if request.will_start:
         plan.load_scorer()
     if request.is_processor_time:  # a comparison tells the time of all its runs at once
-        return Start(plan, clock, minutes, chosen.reasons, fitted)
+        return PlannedStart(plan, clock, minutes, chosen.reasons, fitted)
     if forecast and minutes:
         for line in forecast.lines_in(minutes, start_s=start_s):
             tell(line)
     elif briefing:
         brief(plan, briefing, is_virtual=clock == "virtual")
-    return Start(plan, clock, minutes, chosen.reasons, fitted, start_s)
+    return PlannedStart(plan, clock, minutes, chosen.reasons, fitted, start_s)
 
 
 def choose_settings(request: Request, say: Say, *, fetches: bool = True) -> Resolved:

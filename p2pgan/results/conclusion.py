@@ -21,7 +21,7 @@ from p2pgan.devices import in_float64
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.gan.checkpoint import load, save
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN
-from p2pgan.gan.scoring.quality import Copies
+from p2pgan.gan.scoring.quality import CopyCounts
 from p2pgan.gan.scoring.search import Search, in_parts
 from p2pgan.plan import findings
 from p2pgan.plan.fingerprint import fingerprint_of
@@ -108,7 +108,7 @@ def nearing(plan: LoadedPlan, generators: Mapping[str, Tensor]) -> list[Problem]
         own_P = plan.for_site(vector_P, node) if data.name in (OWN, SITES) else vector_P
         images_KCHW = plan.scoring.part_of_all(own_P, node, _SAMPLES)
         if images_KCHW.isfinite().all():
-            copies = Copies.by_ratios(search.matches([images_KCHW]).ratios_K, real_N, 0)
+            copies = CopyCounts.by_ratios(search.matches([images_KCHW]).ratios_K, real_N, 0)
             shares |= {node: copies.near / copies.images} if copies.are_many else {}
     if not shares:
         return []

@@ -15,12 +15,12 @@ from p2pgan.data.datasets import Dataset, labels_shown
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.sampler import Sampler, masked_set, unknown_classes
 from p2pgan.gan.scoring.leaks import Estimate
-from p2pgan.gan.scoring.quality import NEAR, NEAREST_MAX, Copies, nearest_neighbors
+from p2pgan.gan.scoring.quality import NEAR, NEAREST_MAX, CopyCounts, nearest_neighbors
 from p2pgan.gan.scoring.search import Matches, Search, are_duplicates, in_parts
 from p2pgan.gan.scoring.utility import (
     Accuracy,
     Labels,
-    Pairs,
+    WithMasks,
     dice_by_label,
     guesses,
     segmented,
@@ -149,12 +149,12 @@ class Memorisation:
     training: ImagesU8
 
     @property
-    def _judged(self) -> Copies:
+    def _judged(self) -> CopyCounts:
         generated, tests = self.generated.aligned, self.tests.aligned
-        return Copies.by_ratios(generated.ratios_K, tests.ratios_K, len(self.training))
+        return CopyCounts.by_ratios(generated.ratios_K, tests.ratios_K, len(self.training))
 
     @property
-    def copies(self) -> Copies:
+    def copies(self) -> CopyCounts:
         """The counts. Their `threshold` is a plain distance, which compares with `distances`."""
         distances = self.tests.distances[~are_duplicates(self.tests.aligned.ratios_K)]
         threshold = float(distances.quantile(NEAR)) if len(distances) else 0.0
@@ -226,7 +226,7 @@ def dice_document(
     tests_MHW, real = data.test_masks, (data.images, data.masks)
     generated = masked_set(sampler, count or _SAMPLES)
 
-    def tested(*sets: Pairs) -> dict[str, Any]:
+    def tested(*sets: WithMasks) -> dict[str, Any]:
         rng = stream(sampler.seed, EVERYONE, "utility")
         network = trained_segmenter(sets, len(labels), rng, device)
         each = dice_by_label(segmented(network, data.test_images, device), tests_MHW, len(labels))

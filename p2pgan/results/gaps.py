@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from torch import Tensor
 
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.family import Finding
+from p2pgan.gan.family import OddSite
 from p2pgan.gan.model import Model
 from p2pgan.gan.sampler import unknown_classes
 from p2pgan.plan.plan import Plan
@@ -74,7 +74,7 @@ def shortness(model: Model, vector_V: Tensor) -> str:
 # Says which sites' images contradict the others', in a run and in `data check`.
 
 
-def disagreements(found: Sequence[Finding], classes: Sequence[str]) -> list[Disagreement]:
+def disagreements(found: Sequence[OddSite], classes: Sequence[str]) -> list[Disagreement]:
     """Names the classes in some findings. Classes without names are called by their numbers."""
 
     def name(label: int) -> str:

@@ -31,7 +31,7 @@ from p2pgan.gan.model import OWN_MODELS, Model
 from p2pgan.gan.models import as_stored
 from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.sampler import Sampler, array_values, stretched
-from p2pgan.gan.scoring.quality import Quality
+from p2pgan.gan.scoring.quality import MeasuredQuality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
@@ -407,7 +407,7 @@ class Run:
 
     def quality(
         self, data_dir: Path, samples: int | None = None, data: str | None = None
-    ) -> tuple[dict[str, Quality], dict[str, Any]]:
+    ) -> tuple[dict[str, MeasuredQuality], dict[str, Any]]:
         """Measures FID, precision, recall and other quality metrics of every saved generator.
 
         Args:

@@ -16,7 +16,7 @@ from p2pgan.config.scorers import TESTS_MIN
 from p2pgan.config.toml import to_tables
 from p2pgan.data.partition import unheld
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.scoring.quality import Manifold, Quality
+from p2pgan.gan.scoring.quality import Manifold, MeasuredQuality
 from p2pgan.gan.scoring.scores import activations
 from p2pgan.guarantee import in_directory
 from p2pgan.mixing.averaging import consensus_of
@@ -69,13 +69,13 @@ NodeScores = Sequence[tuple[float | None, float | None]]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Standing:
+class Standings:
     """A snapshot of all nodes' scores, and of how far their weights are apart."""
 
     scores: NodeScores
     consensus: Mapping[Net, float]
     """The consensus distance of each network, where it is known."""
-    quality: Mapping[str, Quality] = field(default_factory=dict)
+    quality: Mapping[str, MeasuredQuality] = field(default_factory=dict)
     """The quality of each measured node; empty if not requested, or if the run was interrupted."""
     of_all: Sequence[OfAll] = ()
     """Scores against the shared reference, of the nodes that have it."""
@@ -96,7 +96,7 @@ class Standing:
 
 
 @dataclass(frozen=True, kw_only=True)
-class LastStep:
+class LastStepResult:
     """The result of the phase after training in which nodes average or agree on one model."""
 
     step: Literal["agree", "average"]
@@ -106,7 +106,7 @@ class LastStep:
     """The number of nodes that hold the same networks; `None` after averaging."""
     origin: str | None
     """The node that trained them; `None` after averaging, or if all were already equal."""
-    before: Standing
+    before: Standings
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -118,7 +118,7 @@ class Outcome:
     """The iterations per node; the maximum, if they differ."""
     node_iterations: int
     """The iterations of all nodes together."""
-    standing: Standing
+    standing: Standings
     """The scores at the end."""
     messages: int
     bytes_total: int
@@ -126,7 +126,7 @@ class Outcome:
     busy_s: float
     """Seconds of training and exchanging; scoring and start-up left out."""
     interrupted: bool
-    last_step: LastStep | None = None
+    last_step: LastStepResult | None = None
     """The last step, if there was one and it finished."""
     costs: Costs | None = None
     """Where the time went; only lockstep measures it."""
@@ -340,7 +340,7 @@ def consensus_record(
 
 
 def quality_summary(
-    plan: Plan, measured: Mapping[str, Quality], everybody: Ensemble | None = None
+    plan: Plan, measured: Mapping[str, MeasuredQuality], everybody: Ensemble | None = None
 ) -> dict[str, Any] | None:
     """Returns statistics of each quality metric over the nodes in `measured`; `None` if empty.
 
@@ -355,7 +355,9 @@ def quality_summary(
     return {**metrics, "together": everybody.quality()} if everybody else metrics
 
 
-def _final(step: LastStep | None, after: dict[str, Any], samples: int) -> dict[str, Any] | None:
+def _final(
+    step: LastStepResult | None, after: dict[str, Any], samples: int
+) -> dict[str, Any] | None:
     if step is None:
         return None
     return {

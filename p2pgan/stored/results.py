@@ -29,7 +29,7 @@ class _Member(msgspec.Struct):
     is_removed: Any
 
 
-class _Status(msgspec.Struct):
+class _LastStatus(msgspec.Struct):
     """The last status of a study. It has no names of sites."""
 
     fingerprint: Any
@@ -41,7 +41,7 @@ class _Status(msgspec.Struct):
     """The privacy guarantee that all sites have in common; `None` if one of them has none."""
 
 
-class Part(NamedTuple):
+class SitePart(NamedTuple):
     """A site's part of a generator."""
 
     slot: int
@@ -65,7 +65,7 @@ def has_slots_from_names(run: Path) -> bool | None:
     return None if status is None else not status.has_keyed_slots
 
 
-def recorded_part(run: Path, site: str, slots: int) -> Part | None:
+def recorded_part(run: Path, site: str, slots: int) -> SitePart | None:
     """Returns the part that the signed record gives a site, in a generator with so many `slots`.
 
     Raises:
@@ -75,7 +75,7 @@ def recorded_part(run: Path, site: str, slots: int) -> Part | None:
         return None
     if site not in study.admitted:
         raise unknown_name(ConfigError, "a site of the study", site, study.admitted, "SITE")
-    return Part(study.slots(slots)[site], study.has_rotated)
+    return SitePart(study.slots(slots)[site], study.has_rotated)
 
 
 def recorded_keys(run: Path) -> dict[str, str] | None:
@@ -121,8 +121,8 @@ def with_sketches(what: str, family: str, *, has_generator: bool, has_discrimina
     return f"{what}, with {part}sketches of the groups' mean images{backgrounds}"
 
 
-def _status_in(run: Path) -> _Status | None:
+def _status_in(run: Path) -> _LastStatus | None:
     try:
-        return msgspec.json.decode((run / RECORD / "status.json").read_bytes(), type=_Status)
+        return msgspec.json.decode((run / RECORD / "status.json").read_bytes(), type=_LastStatus)
     except OSError, msgspec.DecodeError:
         return None

@@ -56,7 +56,7 @@ class _Terms(msgspec.Struct):
     rotates: bool = False
 
 
-class _Entry(msgspec.Struct):
+class _RosterEntry(msgspec.Struct):
     """An admission, a removal (which has no keys), or an order (which has no name)."""
 
     number: int
@@ -88,7 +88,7 @@ class _Others(msgspec.Struct):
 
 
 @dataclass(frozen=True)
-class Member:
+class AdmittedSite:
     """A site that was admitted to a study."""
 
     signing_key: bytes
@@ -111,7 +111,7 @@ class Study:
     """The site whose folder this is."""
     data: str
     """The path of its images."""
-    admitted: dict[str, Member]
+    admitted: dict[str, AdmittedSite]
     """Every site that was ever admitted, in that order."""
     removed: frozenset[str]
     settings: dict[str, Any]
@@ -191,20 +191,20 @@ def _room(settings: dict[str, Any]) -> int:
 
 def _members(
     folder: Path, founder: bytes, terms: _Terms, room: int
-) -> tuple[dict[str, Member], set[str]]:
+) -> tuple[dict[str, AdmittedSite], set[str]]:
     """Returns the admitted sites and the names of the removed ones.
 
     The result does not depend on the order in which the site received the entries.
     """
-    entries, signers = dict[str, _Entry](), dict[str, bytes]()
+    entries, signers = dict[str, _RosterEntry](), dict[str, bytes]()
     for path in folder.glob("members/[!.]*.msgpack"):
         signed = _read(path, _Signed)
-        if (entry := _decoded(signed.body, _Entry, path)).name:
+        if (entry := _decoded(signed.body, _RosterEntry, path)).name:
             entries[signed.id], signers[signed.id] = entry, signed.key
     entries = dict(sorted(entries.items(), key=lambda pair: (pair[1].number, pair[0])))
     void = _void(entries, signers, founder)
     taken = {entry.name for place, entry in entries.items() if entry.key and place not in void}
-    admitted, removed = {terms.founder: Member(founder, terms.curve, True)}, set[str]()
+    admitted, removed = {terms.founder: AdmittedSite(founder, terms.curve, True)}, set[str]()
     keys = {founder, terms.curve}
     for place, entry in entries.items():
         is_founders, target = signers[place] == founder, admitted.get(entry.name)
@@ -217,12 +217,14 @@ def _members(
             continue
         if place in void or len(admitted) >= room:
             removed.add(entry.name)
-        admitted[entry.name] = Member(entry.key, entry.curve, entry.is_steward and is_founders)
+        admitted[entry.name] = AdmittedSite(
+            entry.key, entry.curve, entry.is_steward and is_founders
+        )
         keys |= {entry.key, entry.curve}
     return admitted, removed
 
 
-def _void(entries: dict[str, _Entry], signers: dict[str, bytes], founder: bytes) -> set[str]:
+def _void(entries: dict[str, _RosterEntry], signers: dict[str, bytes], founder: bytes) -> set[str]:
     """Returns the entries that a steward made unknown to the founder, who has removed it."""
     founders = [entry for place, entry in entries.items() if signers[place] == founder]
     dismissals = {entry.name: entry.after for entry in founders if entry.key is None}

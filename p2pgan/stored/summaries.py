@@ -17,7 +17,7 @@ class _Final(msgspec.Struct):
     apart: list[str] = []
 
 
-class _Summary(msgspec.Struct):
+class _OldSummary(msgspec.Struct):
     """The entries that decided the exit status up to 0.5.0, which stored no outcome."""
 
     dataset: str = ""
@@ -48,7 +48,7 @@ def outcome_in(summary: Mapping[str, Any]) -> RunOutcome:
     if "outcome" in summary:
         outcome = msgspec.convert(summary["outcome"], RunOutcome)
         return replace(outcome, problems=current_problems(outcome.problems))
-    stored = msgspec.convert(summary, _Summary)
+    stored = msgspec.convert(summary, _OldSummary)
     facts = Facts({"dataset": stored.dataset, "minutes": stored.minutes})
     reason = "interrupted" if stored.interrupted else "finished"
     for node in range(stored.nodes):
@@ -63,7 +63,7 @@ def add_summary(facts: Facts, summary: Mapping[str, Any]) -> None:
     Raises:
         msgspec.ValidationError: if an entry has the wrong type.
     """
-    stored = msgspec.convert(summary, _Summary)
+    stored = msgspec.convert(summary, _OldSummary)
     facts.is_interrupted = stored.interrupted
     codes = dict.fromkeys(stored.final.apart if stored.final else (), "apart")
     codes |= dict.fromkeys(stored.failed, "process_failed") | stored.unusable

@@ -31,7 +31,7 @@ class Row(NamedTuple):
     cells: list[str]
 
 
-class Table(NamedTuple):
+class TextTable(NamedTuple):
     """A parsed table file: its rows, its column separator, and the file's name (`at`)."""
 
     rows: list[Row]
@@ -48,7 +48,7 @@ class Table(NamedTuple):
         return f"`{self.separator.join(row.cells)[:80]}`"
 
 
-def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> Table:
+def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> TextTable:
     """Parses lines into a table, whose separator is a tab, a semicolon, a comma, `|` or space.
 
     Comments, empty rows and empty columns at the left are left out. Cells lose their quotes and the
@@ -73,7 +73,7 @@ def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> Table:
             rows.append(Row(line, cells))
     firsts = (next(i for i, cell in enumerate(row.cells) if cell) for row in rows)
     margin = min(firsts, default=0)
-    return Table([Row(line, cells[margin:]) for line, cells in rows], separator, at)
+    return TextTable([Row(line, cells[margin:]) for line, cells in rows], separator, at)
 
 
 def is_comment(line: str) -> bool:

@@ -132,12 +132,12 @@ def setup_of(log: Log, history: RunHistory) -> dict[str, str]:
     return setup
 
 
-class _Graph(Struct):
+class _GraphName(Struct):
     name: str
 
 
 class _Overlay(Struct):
-    graph: _Graph
+    graph: _GraphName
 
 
 def edition_text(log: Log, settings: Mapping[str, Any]) -> str:

@@ -38,7 +38,7 @@ _BY_NODE: Final = frozenset({"shards", "distances"})
 """The fields of records that hold a node's id, and those whose keys are ids."""
 
 
-class _About(Struct, frozen=True):
+class _AboutRun(Struct, frozen=True):
     sites: dict[str, str] = {}
 
 
@@ -46,7 +46,7 @@ class _Stored(Struct):
     """What `run.toml` says about the sites."""
 
     dataset: str = ""
-    run: _About = _About()
+    run: _AboutRun = _AboutRun()
 
 
 class _Retold:
@@ -211,7 +211,7 @@ def _shortened(names: list[str]) -> list[str]:
     return [f"site-{number}" for number in range(len(names))]
 
 
-class Sharing:
+class Disclosure:
     """The rules for one run. `log` reads as the given one does, but holds nothing local.
 
     Args:

@@ -20,9 +20,9 @@ from p2pgan.record.problems import told_once, traffic_text, worded
 from p2pgan.record.rundir import Log, RunDirectory, is_live, processes_of, skimmed_gulps
 from p2pgan.record.schema import UNRECORDED, VECTORS, NodeState, Record, RunOutcome, Tally
 from p2pgan.record.scores import (
+    LoggedScore,
     OfAll,
     Recognitions,
-    Score,
     ScorePoint,
     quality_statistics,
     score_statistics,
@@ -41,7 +41,7 @@ from p2pgan.views.diagnosis.findings import Diagnosis, Finding, warning
 from p2pgan.views.diagnosis.timings import Timings
 from p2pgan.views.site_names import ids_in
 from p2pgan.views.stored_outcome import outcome_of
-from p2pgan.views.troubles import NodeTroubles, Outage, Troubles
+from p2pgan.views.troubles import InjectedFault, NodeTroubles, Troubles
 from p2pgan.views.vectors.accounts import Drop, OpenVector, OpenVectors
 from p2pgan.views.vectors.exchanges import Edge, NodeTraffic, VectorTally, tally
 
@@ -207,7 +207,7 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     diagnosis: Diagnosis = Diagnosis()
     ranks_by_all: bool = True
     """Whether the scores against the pooled test images can be ranked."""
-    outages: list[Outage] = []
+    outages: list[InjectedFault] = []
     advice: list[Finding] = []
     """What holds the run back, its warnings, and any remedy of its verdict."""
 
@@ -529,7 +529,7 @@ class RunState:
         real_fid = figure_in(result, "real", "fid")
         verdict = history.verdict(is_live=self.settle(time.time()), real_fid=real_fid)
         nodes, edges, loose = self.nodes(), tally.edges(), tally.loose()
-        scores = [*map(Score.of, history.counted().values())]
+        scores = [*map(LoggedScore.of, history.counted().values())]
         rounds, iterations = progress_of(nodes)
         stored = [
             warning("reported", printable(one)) for one in unlogged_warnings(result, iterations)
@@ -621,7 +621,7 @@ class RunState:
                 node.stopped = "crash"
             if (scores := latest.get(row.node)) is not None:
                 node.is_scored, node.fid, node.ms = True, scores.fid, scores.ms
-                node.of_all = Score.of(scores).of_all
+                node.of_all = LoggedScore.of(scores).of_all
             nodes.append(node)
         return nodes
 

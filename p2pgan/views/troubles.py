@@ -55,7 +55,7 @@ class NodeTroubles(msgspec.Struct, kw_only=True):
     """Times that it could not save."""
 
 
-class Outage(msgspec.Struct, kw_only=True):
+class InjectedFault(msgspec.Struct, kw_only=True):
     """A fault that a simulator has injected, by a scenario or by chance."""
 
     fault: str
@@ -88,8 +88,8 @@ class Troubles:
     def __init__(self, history: RunHistory) -> None:
         self._history = history
         self.incidents: list[Incident] = []
-        self.outages: list[Outage] = []
-        self._lasting: dict[tuple[str, ...], Outage] = {}
+        self.outages: list[InjectedFault] = []
+        self._lasting: dict[tuple[str, ...], InjectedFault] = {}
         """The outages that have not ended, by their fault and nodes."""
         self._nodes: dict[str, NodeTroubles] = {}
         self._refused: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
@@ -155,7 +155,9 @@ class Troubles:
             who = nodes_text(nodes) if nodes else "some nodes"
             wording = _FAULTS.get(body.fault)
             text = wording.format(who) if wording else f"{who} at {printable(how or body.fault)}"
-            self.outages.append(Outage(fault=body.fault, nodes=nodes, from_s=at_s, text=text))
+            self.outages.append(
+                InjectedFault(fault=body.fault, nodes=nodes, from_s=at_s, text=text)
+            )
             self._lasting[body.fault, *nodes] = self.outages[-1]
 
     def _of(self, node: str) -> NodeTroubles:

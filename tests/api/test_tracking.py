@@ -81,7 +81,7 @@ def orders(sender):
 
 @pytest.mark.always
 def test_a_tracker_hears_of_each_run_once_and_then_of_the_end(sender, tmp_path):
-    a, b, tracked = tmp_path / "a", tmp_path / "b", tracking.Tracking("board")
+    a, b, tracked = tmp_path / "a", tmp_path / "b", tracking.Trackers("board")
     with tracked.of_node(a, "7"):
         tracked.follow(a)
         tracked.follow(b)
@@ -92,13 +92,13 @@ def test_a_tracker_hears_of_each_run_once_and_then_of_the_end(sender, tmp_path):
 @pytest.mark.always
 def test_a_replayed_run_is_sent_under_the_directory_that_it_resumes(sender, tmp_path):
     replayed, resumed = tmp_path / "replayed", tmp_path / "resumed"
-    with tracking.Tracking("board", resumed=resumed) as tracked:
+    with tracking.Trackers("board", resumed=resumed) as tracked:
         tracked.follow(replayed)
     assert orders(sender) == [[str(path), str(resumed), ""] for path in (replayed, resumed)] + [""]
 
 
 @pytest.mark.always
 def test_a_resumption_that_fails_before_it_begins_sends_nothing(sender, tmp_path):
-    with suppress(KeyError), tracking.Tracking("board", resumed=tmp_path):
+    with suppress(KeyError), tracking.Trackers("board", resumed=tmp_path):
         raise KeyError
     assert orders(sender) == []

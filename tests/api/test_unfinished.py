@@ -11,7 +11,7 @@ import p2pgan
 from p2pgan.api.simulation import simulated
 from p2pgan.errors import CheckpointError
 from p2pgan.images.joint.site_table import SiteTable
-from p2pgan.request.planning import Request, Start, choose_settings, prepared
+from p2pgan.request.planning import PlannedStart, Request, choose_settings, prepared
 from p2pgan.request.sources import Sources
 from p2pgan.results import saved
 from p2pgan.sim.lockstep.gossip import Lockstep
@@ -38,7 +38,7 @@ def sites(tmp_path_factory):
 def trained(sites, out, *more, watch=lambda simulation: None):
     sources = Sources({}, None, (*SETTINGS, *more), {}).with_sites(sites)
     config = choose_settings(Request.of(sources, "lockstep"), print).config
-    start = Start(prepared(config, "lockstep"), "lockstep")
+    start = PlannedStart(prepared(config, "lockstep"), "lockstep")
     return saved.Run.open(simulated(start, out, None, False, watch=watch).directory.path)
 
 

@@ -19,7 +19,7 @@ from p2pgan.cli import node as commands
 from p2pgan.cli.app import app
 from p2pgan.cli.node_control import _tell_faults
 from p2pgan.daemon import control
-from p2pgan.daemon.health import Waits
+from p2pgan.daemon.health import WaitHistory
 from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.errors import P2PGanError
@@ -321,7 +321,7 @@ def test_every_option_of_a_start_reaches_the_nodes_plan(monkeypatch):
         "p2pgan.daemon.start.node_plan.plan_node",
         lambda *given: planned.append(given) or (plan, None),
     )
-    monkeypatch.setattr("p2pgan.api.tracking.Tracking", tracking)
+    monkeypatch.setattr("p2pgan.api.tracking.Trackers", tracking)
     monkeypatch.setattr("p2pgan.daemon.process.run_node", lambda *_: 5)
     monkeypatch.setattr("p2pgan.daemon.process.leave_process", left.append)
     own, seen, member = (f"tcp://127.0.0.1:{port}" for port in (1, 2, 3))
@@ -416,7 +416,7 @@ def test_a_status_tells_what_troubles_a_node(monkeypatch, capsys):
         "turned_away": 4,
         "gaps": ("a gap",),
     }
-    waits = Waits(peers=("C",), purpose="to connect", duration_s=9.0, shares={"D": 0.5})
+    waits = WaitHistory(peers=("C",), purpose="to connect", duration_s=9.0, shares={"D": 0.5})
     troubles |= {"waits": waits, "refused": {"E": "another seed"}, "is_degraded": True}
     answering(monkeypatch, filled(control.StatusAnswer, node="B", **troubles))
     commands.status(control="unused")

@@ -9,7 +9,7 @@ from scipy import stats
 from p2pgan.comparison.contests import contests, paired, winners
 from p2pgan.comparison.directory import Cell, Manifest
 from p2pgan.comparison.ranking import contests_text, ranking_text
-from p2pgan.comparison.read import GridResults, Row, with_pools
+from p2pgan.comparison.read import GridResults, RunResults, with_pools
 from p2pgan.comparison.tables import overview, to_markdown
 
 FID, COPIES = "quality.fid.mean", "quality.copies.mean"
@@ -19,7 +19,7 @@ POOL = "standalone, samples mixed"
 def runs(algorithm, fids, *, nodes=4, vary=None, copies=0.0, scorer="digits", more=None):
     """Returns a run for each seed. An FID of `None` has diverged."""
     return [
-        Row(
+        RunResults(
             cell=Cell(
                 run=f"{algorithm}-{nodes}-{vary}-{seed}",
                 algorithm=algorithm,

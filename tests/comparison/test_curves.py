@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from p2pgan.comparison.curves import (
-    Curve,
     Point,
+    RunCurve,
     SeedRange,
     after_last_step,
     costs_document,
@@ -139,7 +139,7 @@ def curve(*fids):
         Point(round=number, iterations=10 * number, bytes_per_node=1.0, fid=fid)
         for number, fid in enumerate(fids, 1)
     ]
-    return Curve(points=tuple(points), at_end={})
+    return RunCurve(points=tuple(points), at_end={})
 
 
 def test_the_median_of_seeds_leaves_out_what_is_not_finite():
@@ -174,7 +174,7 @@ def sending(*fids):
         Point(round=n, iterations=10 * n, bytes_per_node=1000.0 * n, fid=fid)
         for n, fid in enumerate(fids, 1)
     )
-    return Curve(points=points, at_end={"fid": {}, "ms": {}})
+    return RunCurve(points=points, at_end={"fid": {}, "ms": {}})
 
 
 def test_costs_are_those_of_the_first_scores_that_are_low_enough():

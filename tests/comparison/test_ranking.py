@@ -4,7 +4,7 @@ import pytest
 
 from p2pgan.comparison.directory import Cell, Manifest
 from p2pgan.comparison.ranking import differences_of, differences_text, ranking_text
-from p2pgan.comparison.read import GridResults, Row
+from p2pgan.comparison.read import GridResults, RunResults
 
 
 def row(algorithm, fid, *, nodes=3, seed=0, state="finished", minutes=0.0, **more):
@@ -12,7 +12,9 @@ def row(algorithm, fid, *, nodes=3, seed=0, state="finished", minutes=0.0, **mor
     cell = Cell(run=name, algorithm=algorithm, nodes=nodes, seed=seed, minutes=minutes)
     figures = {"scores.fid.mean": fid, "iterations": 40, "traffic.bytes_per_node": 2000}
     figures |= {f"{key}.fid": value for key, value in more.items()}
-    return Row(cell=cell, state=state, figures=figures, settings={"model": "m", "scorer": "s"})
+    return RunResults(
+        cell=cell, state=state, figures=figures, settings={"model": "m", "scorer": "s"}
+    )
 
 
 def results(*rows):

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.config import distributions as of
-from p2pgan.config.distributions import Constant, LogNormal, PerEdge, Table, Uniform
+from p2pgan.config.distributions import Constant, FromFile, LogNormal, PerEdge, Uniform
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
 
@@ -48,10 +48,10 @@ MEANINGS = [
         "classes:0.333333x1,0.333333x2,0.333334x3",
         of.Classes((0.333333,) * 2 + (0.333334,), (1, 2, 3)),
     ),
-    ("speeds", "file:my speeds.csv", Table("my speeds.csv")),
-    ("speeds", "file:C:/x,y.csv", Table("C:/x,y.csv")),
+    ("speeds", "file:my speeds.csv", FromFile("my speeds.csv")),
+    ("speeds", "file:C:/x,y.csv", FromFile("C:/x,y.csv")),
     ("sessions", "none", None),
-    ("sessions", "file:a:b", Table("a:b")),
+    ("sessions", "file:a:b", FromFile("a:b")),
 ]
 
 

@@ -86,7 +86,7 @@ def test_a_disk_that_is_full_or_slow_is_told(tmp_path, monkeypatch):
 def test_two_that_stand_in_for_their_nodes_reach_each_other():
     addresses = free_addresses("AB")
     places = [
-        doctor.Place(node=node, address=addresses[node], neighbors={peer: addresses[peer]})
+        doctor.CheckedNode(node=node, address=addresses[node], neighbors={peer: addresses[peer]})
         for node, peer in (("A", "B"), ("B", "A"))
     ]
     stands = [doctor.stand_in(place) for place in places]
@@ -105,13 +105,13 @@ def test_neighbors_are_asked_whether_they_know_our_key(tmp_path):
     for node in "ABC":
         create(tmp_path / node, node)
     shutil.copy(tmp_path / "B" / AUTHORIZED / "B.key", tmp_path / "A" / AUTHORIZED)
-    b = doctor.Place(
+    b = doctor.CheckedNode(
         node="B", address="tcp://127.0.0.1:*", neighbors={}, keys=Keyring(tmp_path / "B", "B")
     )
     _, transport = doctor.stand_in(b)
     assert transport is not None
     at = transport.address
-    a = doctor.Place(
+    a = doctor.CheckedNode(
         node="A", address=None, neighbors={"B": at, "C": at}, keys=Keyring(tmp_path / "A", "A")
     )
     assert doctor.keys(None).verdict == doctor.keys(a).verdict == "warning"
@@ -126,7 +126,7 @@ def test_neighbors_are_asked_whether_they_know_our_key(tmp_path):
 
 def test_a_node_that_runs_already_is_no_fault():
     running = Transport("tcp://127.0.0.1:*", {})
-    place = doctor.Place(node="A", address=running.address, neighbors={})
+    place = doctor.CheckedNode(node="A", address=running.address, neighbors={})
     own, transport = doctor.stand_in(place)
     running.close(0)
     assert transport is None
@@ -136,14 +136,14 @@ def test_a_node_that_runs_already_is_no_fault():
 
 def test_an_address_of_another_machine_cannot_be_bound(monkeypatch):
     monkeypatch.setattr(doctor, "reach", lambda address, timeout_s: "no answer")
-    place = doctor.Place(node="A", address="tcp://192.0.2.1:5550", neighbors={})
+    place = doctor.CheckedNode(node="A", address="tcp://192.0.2.1:5550", neighbors={})
     own, transport = doctor.stand_in(place)
     assert transport is None
     assert own.verdict == "failed"
 
 
 def test_nobody_there_is_told_with_what_to_do():
-    place = doctor.Place(node="A", address=None, neighbors=free_addresses("B") | {"C": None})
+    place = doctor.CheckedNode(node="A", address=None, neighbors=free_addresses("B") | {"C": None})
     assert doctor.stand_in(place)[0].verdict == "failed"
     refused = doctor.neighbor(place, "B", 30.0)
     assert refused.verdict == "warning"

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from p2pgan.daemon.health import LOOP_SILENCE_S, NO_WAY_S, ONE_WAY_S, Gap, Observed, Reach
+from p2pgan.daemon.health import LOOP_SILENCE_S, NO_WAY_S, ONE_WAY_S, LinkOutage, Observed, Reach
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.phases import Phase
 from p2pgan.record.schema import LinkChanged
@@ -65,7 +65,7 @@ def test_a_missing_way_is_logged_once_and_shown_until_it_is_there():
     told = [reach.look(deaf, now) for now in (0, ONE_WAY_S, 99)]
     assert told == [[], [deaf["b"]], []]
     assert reach.gaps == [
-        Gap(is_one_way=True, text="node b is reachable, but cannot reach us (why)")
+        LinkOutage(is_one_way=True, text="node b is reachable, but cannot reach us (why)")
     ]
     assert reach.look(link("direct", "direct"), 100)
     assert reach.gaps == []

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from p2pgan.daemon.health import LOOP_SILENCE_S, Gap
+from p2pgan.daemon.health import LOOP_SILENCE_S, LinkOutage
 from p2pgan.daemon.http import READERS_MAX, REQUEST_S, HealthServer
 from p2pgan.errors import TransportError
 from tests.daemon.statistics import health_of
@@ -176,7 +176,7 @@ def test_a_port_in_use_is_one_line(server):
 
 @pytest.mark.parametrize(("is_one_way", "status"), [(True, 503), (False, 200)])
 def test_a_missing_way_is_named(server, is_one_way, status):
-    server.tell(replace(health_of(), gaps=(Gap(is_one_way=is_one_way, text="peer `b`"),)))
+    server.tell(replace(health_of(), gaps=(LinkOutage(is_one_way=is_one_way, text="peer `b`"),)))
     found, text = get(server, "/readyz")
     assert (found, text.splitlines()[1:]) == (status, ["peer `b`"])
     assert get(server, "/healthz") == (200, "ok\n")

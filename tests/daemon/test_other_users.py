@@ -90,7 +90,7 @@ def test_only_their_own_user_can_join_daemons_on_own_images(tmp_path, monkeypatc
         with node_start(*words.split(), cwd=tmp_path) as late:
             until(lambda: "node a joined" in late.output or late.poll())
             assert late.poll() is None, late.output
-        place = doctor.Place(node="b", address=None, neighbors={"a": address})
+        place = doctor.CheckedNode(node="b", address=None, neighbors={"a": address})
         assert doctor.neighbor(place, "a", 30.0).verdict == "ok"
         monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "another user"))
         with pytest.raises(TransportError, match="requires keys"):

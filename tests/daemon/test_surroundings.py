@@ -8,12 +8,12 @@ import pytest
 from rich.console import Console
 
 from p2pgan.api.progress import DaemonBar
-from p2pgan.api.tracking import Tracking
+from p2pgan.api.tracking import Trackers
 from p2pgan.cli import up
 from p2pgan.daemon import console, process
 from p2pgan.daemon.network import keys
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.up.processes import Progress
+from p2pgan.daemon.up.processes import UpProgress
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.notes import note
 from tests.daemon.forked import Forked, node_start
@@ -153,9 +153,9 @@ def test_a_held_terminal_does_not_hold_the_supervisor_or_lose_its_lines(monkeypa
     is_free, shown, printed = threading.Event(), [], []
     monkeypatch.setattr(DaemonBar, "show", lambda _, now: is_free.wait() and shown.append(now))
     monkeypatch.setattr(Console, "print", lambda _, line="", **__: printed.append(line))
-    with up._progress(Tracking(None)) as (on_progress, say):
+    with up._progress(Trackers(None)) as (on_progress, say):
         for done in range(2 * console.WAITING_MAX):
-            on_progress(Progress(iterations=done, iterations_total=0, ready=2, nodes=2))
+            on_progress(UpProgress(iterations=done, iterations_total=0, ready=2, nodes=2))
             if done == 5:
                 say("node 1 died")
         is_free.set()

@@ -5,7 +5,7 @@ import random
 import networkx as nx
 import pytest
 
-from p2pgan.daemon.health import WaitMeter, Waits
+from p2pgan.daemon.health import WaitHistory, WaitMeter
 from p2pgan.daemon.log import Log
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
@@ -66,8 +66,8 @@ def test_workers_that_answer_in_any_order_do_not_fill_the_console(monkeypatch):
     for _ in range(50):
         order = rng.sample("abcdefgh", 8)
         for done in range(8):
-            log.tell_lasting(Waits(peers=tuple(sorted(order[done:])), duration_s=9.0))
-        log.tell_lasting(Waits())
+            log.tell_lasting(WaitHistory(peers=tuple(sorted(order[done:])), duration_s=9.0))
+        log.tell_lasting(WaitHistory())
     assert len(said) == 1 + 8
 
 
@@ -116,4 +116,7 @@ def test_a_wait_begins_anew_with_another_round_phase_or_peer(phase, round_, peer
 
 
 def test_the_slowest_peer_is_named_from_a_quarter_of_the_time_on():
-    assert [Waits(shares={"a": 0.1, "b": share}).slowest for share in (0.24, 0.25)] == ["", "b"]
+    assert [WaitHistory(shares={"a": 0.1, "b": share}).slowest for share in (0.24, 0.25)] == [
+        "",
+        "b",
+    ]

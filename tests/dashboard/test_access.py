@@ -7,7 +7,7 @@ import httpx
 import pytest
 from starlette.responses import PlainTextResponse
 
-from p2pgan.dashboard.access import HEADERS, Guard, Proxy, host_names, prefix_of
+from p2pgan.dashboard.access import HEADERS, AccessGuard, Proxy, host_names, prefix_of
 from p2pgan.dashboard.server import Json
 from p2pgan.errors import ConfigError
 
@@ -43,7 +43,7 @@ def test_a_prefix_is_a_plain_path(path):
         prefix_of(path)
 
 
-APP = Guard(PlainTextResponse("secret"), "right", frozenset({"box", "*.lab.example"}))
+APP = AccessGuard(PlainTextResponse("secret"), "right", frozenset({"box", "*.lab.example"}))
 
 
 def ask(path="/", method="GET", host="127.0.0.1:80", cookie=""):

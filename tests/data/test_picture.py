@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2pgan.data.partition import Shard
+from p2pgan.data.partition import ShardCounts
 from p2pgan.data.shard_picture import draw_shards
 from p2pgan.errors import DataError
 
-SHARDS = [Shard("a", 3, (1, 2)), Shard("b", 0, (0, 0))]
+SHARDS = [ShardCounts("a", 3, (1, 2)), ShardCounts("b", 0, (0, 0))]
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ import torch
 from torch.nn import functional
 
 from p2pgan.images.joint import critic
-from p2pgan.images.joint.examples import Examples
+from p2pgan.images.joint.examples import SiteExamples
 from p2pgan.images.joint.networks import JointGenerator
 
 CLASSES, DESCRIBED = 4, 63
@@ -43,7 +43,7 @@ def examples_of(counts, patients=None, least=5, **given):
     """Returns a site with so many images of each class. The first three images are another's."""
     labels = np.r_[[CLASSES - 1] * 3, np.repeat(range(len(counts)), counts)]
     shard = np.arange(3, len(labels))
-    return Examples(
+    return SiteExamples(
         images=np.random.default_rng(0).integers(256, size=(len(labels), 1, 8, 8), dtype=np.uint8),
         labels=labels,
         shard=shard,

@@ -15,7 +15,7 @@ from p2pgan.cli.app import app
 from p2pgan.errors import ConfigError
 from p2pgan.images.example_sites import drawn_shapes
 from p2pgan.images.joint.conditioning import Describer
-from p2pgan.images.joint.examples import Examples
+from p2pgan.images.joint.examples import SiteExamples
 from p2pgan.images.joint.masks import with_masks
 from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.pixels import to_uint8
@@ -152,7 +152,7 @@ def test_the_audit_finds_copied_masks_on_new_images(run, sites, tmp_path, monkey
         monkeypatch.setattr(JointGenerator, "finished", leaking)
     shown = Mock(wraps=with_masks)
     monkeypatch.setattr("p2pgan.images.audit.joint.with_masks", shown)
-    monkeypatch.setattr(Examples, "layouts", {0: "scattered"})
+    monkeypatch.setattr(SiteExamples, "layouts", {0: "scattered"})
     describe = Describer.__call__
     with patch.object(Describer, "__call__", autospec=True, side_effect=describe) as described:
         CliRunner().invoke(app, ["audit", str(run.path), "--out", str(tmp_path / "audit.html")])

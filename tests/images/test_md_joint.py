@@ -8,8 +8,8 @@ from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.images.example_sites import drawn_shapes
 from p2pgan.images.joint import md_gan_step
-from p2pgan.images.joint.examples import Described
-from p2pgan.images.joint.md_gan_step import FLOW_POINTS, Answer, Stage
+from p2pgan.images.joint.examples import DescribedImages
+from p2pgan.images.joint.md_gan_step import FLOW_POINTS, Answer, BatchUse
 from p2pgan.images.joint.md_joint import JointCoordinator, JointPayloads
 from p2pgan.images.joint.site_table import SiteTable
 from p2pgan.node.md_gan import Parties
@@ -97,12 +97,12 @@ def test_payloads_arrive_as_sent_and_have_the_predicted_size(sites, images, shar
     is_sent = sent.gradient.abs() > (sent.gradient.abs().quantile(0.91) if share < 1 else 0)
     torch.testing.assert_close(got.gradient[is_sent], sent.gradient[is_sent], atol=4e-3, rtol=0)
 
-    fake = Described(sent.gradient.clamp(-1, 1), *sent.requests)
-    data = payloads.batch(Stage.FULL, fake)
+    fake = DescribedImages(sent.gradient.clamp(-1, 1), *sent.requests)
+    data = payloads.batch(BatchUse.FULL, fake)
     assert len(data) == payloads.batches_bytes == predicted.worker_receives
     assert worker_gate(parties)(came(data, "batches"), 1) == ""
     stage, got = payloads.read_batch(data, CPU)
-    assert stage is Stage.FULL
+    assert stage is BatchUse.FULL
     torch.testing.assert_close(got, fake, atol=1 / 255, rtol=0)
 
 
@@ -112,7 +112,7 @@ def test_whatever_passes_a_gate_is_finite_and_in_range(sites, images):
     parties, rng = parties_of(sites, md__images=images), np.random.default_rng(0)
     payloads, gates = JointPayloads.of(parties), (coordinator_gate(parties), worker_gate(parties))
     answer = answer_of(payloads, rng)
-    batch = payloads.batch(Stage.FULL, Described(answer.gradient, *answer.requests))
+    batch = payloads.batch(BatchUse.FULL, DescribedImages(answer.gradient, *answer.requests))
     reasons = set()
     for purpose, gate, data in zip(
         ("feedback", "batches"), gates, (payloads.feedback(answer), batch), strict=True

@@ -10,7 +10,7 @@ from scipy.sparse import csr_array
 from p2pgan.mixing import averaging as rules_module
 from p2pgan.mixing.averaging import (
     Incoming,
-    Rows,
+    MixingMatrix,
     arrival_weight,
     consensus_distance,
     copying_rows,
@@ -38,7 +38,7 @@ def mixing_matrix(arrivals):
 
 def mixed(w_NN, vectors_NP):
     result = vectors_NP.clone()
-    mix(w_NN if isinstance(w_NN, Rows) else unique_rows(w_NN), result)
+    mix(w_NN if isinstance(w_NN, MixingMatrix) else unique_rows(w_NN), result)
     return result
 
 

@@ -5,7 +5,7 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from p2pgan.mixing.secure_keys import KeyPair, add_mask, derive
+from p2pgan.mixing.secure_keys import AgreementKeys, add_mask, derive
 from p2pgan.mixing.secure_sum import WORD, Masks, digest_of
 
 NODES = ("a", "b", "c", "d", "e")
@@ -159,7 +159,7 @@ def test_a_later_life_can_tell_a_key_and_has_other_masks():
 
 def test_masks_that_are_bound_to_lasting_keys_cannot_be_made_in_anothers_name():
     secrets = {node: bytes([number]) * 32 for number, node in enumerate("abcm", 1)}
-    public_of = {node: KeyPair(secret).public for node, secret in secrets.items()}.get
+    public_of = {node: AgreementKeys(secret).public for node, secret in secrets.items()}.get
     words = {node: np.full(4, number, "<u8").tobytes() for number, node in enumerate("abc", 1)}
 
     def total(*holders):

@@ -15,9 +15,9 @@ from p2pgan.mixing.last_step import (
     JUDGING_ROUNDS,
     WORST,
     Book,
-    Schedule,
+    ElectionSchedule,
+    NetworkVote,
     Stage,
-    Vote,
     Voter,
     judging,
     merits,
@@ -26,7 +26,9 @@ from p2pgan.mixing.last_step import (
 from p2pgan.mixing.peer_selection import permutation, push
 
 votes = st.lists(
-    st.builds(Vote, st.sampled_from("abc"), st.sampled_from("abc"), st.floats(0, WORST, width=32)),
+    st.builds(
+        NetworkVote, st.sampled_from("abc"), st.sampled_from("abc"), st.floats(0, WORST, width=32)
+    ),
     max_size=8,
 )
 
@@ -81,7 +83,7 @@ def rehearsed(overlay, kind):
 def test_all_adopt_the_best_pair_that_was_judged(overlay, kind, seed):
     draw, neighbors = DRAWS[kind], neighbors_of(OVERLAYS[overlay])
     spread = rehearsed(overlay, kind)
-    voters = elect(draw, neighbors, seed, Schedule(spread))
+    voters = elect(draw, neighbors, seed, ElectionSchedule(spread))
     everything = Book()
     for voter in voters:
         everything.merge(voter.book)
@@ -119,11 +121,11 @@ def test_merging_is_union_in_any_order_however_often(first, second, third):
 
 
 def test_a_copy_stays_as_it_was():
-    book = Book((Vote("a", "b", 1.0),))
+    book = Book((NetworkVote("a", "b", 1.0),))
     copied = book.copy()
-    book.add(Vote("a", "c", 2.0))
-    book.add(Vote("a", "b", 5.0))
-    assert list(copied) == [Vote("a", "b", 1.0)]
+    book.add(NetworkVote("a", "c", 2.0))
+    book.add(NetworkVote("a", "b", 5.0))
+    assert list(copied) == [NetworkVote("a", "b", 1.0)]
 
 
 def by_normal_equations(votes):
@@ -150,7 +152,7 @@ def random_votes(seed, nodes=12, harsh=50.0):
         others = [judge for judge in range(nodes) if judge != origin]
         for judge in rng.choice(others, 5, replace=False):
             score = worth_N[origin] + level_N[judge] + 3 * rng.normal()
-            votes.append(Vote(f"{origin:02}", f"{judge:02}", float(score)))
+            votes.append(NetworkVote(f"{origin:02}", f"{judge:02}", float(score)))
     return votes, worth_N
 
 
@@ -180,12 +182,12 @@ def test_harsh_judges_do_not_decide():
 def test_a_single_lucky_vote_does_not_win():
     votes, _ = random_votes(2)
     best = min(merits(Book(tuple(votes))).values())
-    lucky = Vote("lucky", votes[0].judge, best.score - 1)
+    lucky = NetworkVote("lucky", votes[0].judge, best.score - 1)
     assert min(merits(Book((*votes, lucky))).values()).origin != "lucky"
 
 
 def test_two_nodes_choose_the_better_one():
-    book = Book((Vote("a", "b", 3.0), Vote("b", "a", 2.0)))
+    book = Book((NetworkVote("a", "b", 3.0), NetworkVote("b", "a", 2.0)))
     assert min(merits(book).values()).origin == "b"
 
 
@@ -199,7 +201,7 @@ def test_merits_do_not_depend_on_the_order_of_the_votes(first, random):
 def test_a_diverged_pair_loses_and_says_nothing_of_its_judges():
     votes, _ = random_votes(3)
     before = merits(Book(tuple(votes)))
-    bad = [Vote("bad", vote.judge, WORST) for vote in votes[:3]]
+    bad = [NetworkVote("bad", vote.judge, WORST) for vote in votes[:3]]
     after = merits(Book((*votes, *bad)))
     assert after.pop("bad").score == math.inf
     assert after == before
@@ -208,7 +210,7 @@ def test_a_diverged_pair_loses_and_says_nothing_of_its_judges():
 def test_equal_candidates_go_by_their_names():
     voter = Voter("c")
     for origin in "cba":
-        voter.book.add(Vote(origin, "d", 2.0))
+        voter.book.add(NetworkVote(origin, "d", 2.0))
     assert voter.is_better("b")
     voter.keep("b")
     assert voter.is_better("a")
@@ -222,11 +224,11 @@ def test_nobody_takes_what_nobody_has_judged():
 def test_a_node_falls_back_on_its_own_pair():
     voter = Voter("a")
     for judge in "cd":
-        voter.book.add(Vote("b", judge, 1.0))
+        voter.book.add(NetworkVote("b", judge, 1.0))
     voter.keep("b")
     assert voter.choice == "b"
     for judge in "cd":
-        voter.book.add(Vote("a", judge, 0.5))
+        voter.book.add(NetworkVote("a", judge, 0.5))
     assert voter.choice == "a"
 
 
@@ -234,11 +236,11 @@ def test_a_node_falls_back_on_its_own_pair():
 def test_a_diverged_pair_gets_the_worst_score(score):
     voter = Voter("a")
     voter.judged("b", score)
-    assert list(voter.book) == [Vote("b", "a", WORST)]
+    assert list(voter.book) == [NetworkVote("b", "a", WORST)]
 
 
 def test_the_stages_follow_each_other():
-    schedule = Schedule(2)
+    schedule = ElectionSchedule(2)
     stages = [schedule.stage(round_) for round_ in range(1, schedule.rounds + 1)]
     assert stages == [Stage.JUDGING] * JUDGING_ROUNDS + [Stage.COUNTING] * 2 + [Stage.SPREADING] * 2
 

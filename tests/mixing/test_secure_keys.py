@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from p2pgan.errors import RemoteProtocolError
-from p2pgan.mixing.secure_keys import TAG_BYTES, WORD, KeyPair, add_mask, derive, seal, unseal
+from p2pgan.mixing.secure_keys import TAG_BYTES, WORD, AgreementKeys, add_mask, derive, seal, unseal
 
 KEY = bytes(range(16))
 
@@ -16,7 +16,7 @@ AGREED = "4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742"
 
 
 def test_keys_are_those_of_the_standard():
-    bob = KeyPair(bytes.fromhex(BOB))
+    bob = AgreementKeys(bytes.fromhex(BOB))
     assert bob.public.hex() == BOB_PUBLIC
     assert bob.agree(bytes.fromhex(ALICE_PUBLIC)).hex() == AGREED
 
@@ -25,7 +25,7 @@ def test_keys_are_those_of_the_standard():
 def test_what_is_no_key_is_refused(other):
     """A point of low order would make a secret that everybody knows."""
     with pytest.raises(RemoteProtocolError, match="invalid public key"):
-        KeyPair(bytes.fromhex(BOB)).agree(other)
+        AgreementKeys(bytes.fromhex(BOB)).agree(other)
 
 
 def test_what_is_sealed_opens_with_its_key_alone():

@@ -13,7 +13,7 @@ from p2pgan.mixing.secure_keys import (
     PUBLIC_BYTES,
     SECRET_BYTES,
     WORD,
-    KeyPair,
+    AgreementKeys,
     derive,
     join,
     weights,
@@ -21,10 +21,10 @@ from p2pgan.mixing.secure_keys import (
 from p2pgan.mixing.secure_sum import (
     INTRODUCTION_BYTES,
     SEALED_BYTES,
-    Identity,
     Masker,
     SumTerms,
     Unmasker,
+    WorkerKeys,
     least_of,
     most_bytes,
     packed,
@@ -340,7 +340,7 @@ def test_keys_that_a_coordinator_puts_in_the_place_of_others_open_nothing():
 def known(keys, secrets):
     """Workers that know each other's keys."""
     return {
-        place: Identity(secret=secret, public_of=lambda other: keys[other - 1].public)
+        place: WorkerKeys(secret=secret, public_of=lambda other: keys[other - 1].public)
         for place, secret in enumerate(secrets, 1)
     }
 
@@ -349,7 +349,7 @@ def test_workers_that_know_each_other_are_not_taken_in():
     """A coordinator that plays the others itself gets a sum of one; not of who knows better."""
     terms = SumTerms(occasion=b"", least=3, most=3)
     secrets = [urandom(32) for _ in range(3)]
-    identities = known([KeyPair(secret) for secret in secrets], secrets)
+    identities = known([AgreementKeys(secret) for secret in secrets], secrets)
     for identity, is_taken_in in ((None, True), (identities[1], False)):
         worker = Masker(1, terms, urandom, identity)
         played = {p: Masker(p, terms, urandom) for p in (2, 3)}
@@ -366,7 +366,7 @@ def test_workers_that_know_each_other_are_not_taken_in():
 
 def test_workers_that_know_each_other_have_their_sum():
     terms, secrets = SumTerms(occasion=b"", least=3, most=3), [urandom(32) for _ in range(3)]
-    identities = known([KeyPair(secret) for secret in secrets], secrets)
+    identities = known([AgreementKeys(secret) for secret in secrets], secrets)
     workers = {p: Masker(p, terms, urandom, identities[p]) for p in (1, 2, 3)}
     coordinator = Unmasker(terms)
     rosters = coordinator.introduce({p: m.introduce() for p, m in workers.items()})

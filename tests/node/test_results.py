@@ -30,7 +30,7 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.record.writer import RecordWriter
-from p2pgan.results.summary import Standing
+from p2pgan.results.summary import Standings
 from p2pgan.types import NETS
 from p2pgan.views.summary import summarise
 
@@ -169,7 +169,7 @@ def test_what_came_of_the_last_step(experiment, tmp_path):
     step = last_step(agreeing, made, 2, {"0", "1"})
     assert step is not None
     assert (step.step, step.rounds, step.agreed, step.origin) == ("agree", 9, 2, "1")
-    assert step.before == Standing(scores=[(5.0, 3.0), (7.0, 3.0)], consensus={})
+    assert step.before == Standings(scores=[(5.0, 3.0), (7.0, 3.0)], consensus={})
     assert last_step(experiment, made, 2, {"0", "1"}) is None
 
 

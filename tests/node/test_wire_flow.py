@@ -15,7 +15,7 @@ from p2pgan.node.wire import (
     PIECES,
     START_WINDOW,
     WINDOW_S,
-    Flow,
+    FlowControl,
 )
 from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Credit, VectorAck
 
@@ -88,7 +88,7 @@ def play(flow, way, seconds, lose=()):
 
 
 def test_half_a_second_of_a_slow_link_is_on_its_way():
-    flow = Flow()
+    flow = FlowControl()
     longest_s = play(flow, Way(rate=400_000), 60.0)
     assert longest_s < 1.2 * WINDOW_S
     assert 100_000 < flow.window < 250_000
@@ -96,21 +96,21 @@ def test_half_a_second_of_a_slow_link_is_on_its_way():
 
 
 def test_a_very_slow_link_has_the_least_window():
-    flow = Flow()
+    flow = FlowControl()
     longest_s = play(flow, Way(rate=20_000), 300.0)
     assert flow.window == LEAST_WINDOW
     assert longest_s == pytest.approx(LEAST_WINDOW / 20_000, rel=0.1)
 
 
 def test_a_fast_link_has_the_largest_window_soon():
-    flow = Flow()
+    flow = FlowControl()
     play(flow, Way(rate=1e9, latency_s=1e-4), 0.1)
     assert flow.window == MOST_WINDOW
     assert flow.size(CHUNK_BYTES) == CHUNK_BYTES
 
 
 def test_a_link_that_becomes_fast_is_filled_again():
-    flow = Flow(window=LEAST_WINDOW)
+    flow = FlowControl(window=LEAST_WINDOW)
     play(flow, Way(rate=1e8, latency_s=0.02), 2.0)
     assert flow.window > 1_000_000
 
@@ -122,11 +122,11 @@ def test_a_link_that_becomes_fast_is_filled_again():
 )
 def test_lost_credit_stops_nothing_for_good(rate, latency_s, lose):
     """Something goes out again and again until the end, within all bounds."""
-    play(Flow(), Way(rate, latency_s), 8 * PATIENCE_S, lose)
+    play(FlowControl(), Way(rate, latency_s), 8 * PATIENCE_S, lose)
 
 
 def test_small_vectors_ask_for_nothing_as_long_as_they_are_acknowledged():
-    flow = Flow()
+    flow = FlowControl()
     for number in range(100):
         name = f"{number}"
         assert flow.has_room(100_000, number)
@@ -138,7 +138,7 @@ def test_small_vectors_ask_for_nothing_as_long_as_they_are_acknowledged():
 
 def test_small_vectors_that_nobody_acknowledges_ask():
     """Batches and feedback are answered by what comes next."""
-    flow, asked = Flow(), []
+    flow, asked = FlowControl(), []
     for number in range(20):
         asks = flow.asks(100_000)
         asked.append(asks)
@@ -148,7 +148,7 @@ def test_small_vectors_that_nobody_acknowledges_ask():
 
 
 def test_credit_is_for_all_that_went_before():
-    flow = Flow()
+    flow = FlowControl()
     for number in range(3):
         flow.send(chunk("a", number, number + 1, asks=True), 0.0)
     flow.send(chunk("b", 0, 1, total=1), 0.0)
@@ -162,14 +162,14 @@ def test_credit_is_for_all_that_went_before():
 
 @pytest.mark.parametrize("answer", [credit("a", 2**31), credit("x", 1), credit("a", 0), ack("a")])
 def test_credit_for_what_was_not_sent_is_none(answer):
-    flow = Flow()
+    flow = FlowControl()
     flow.send(chunk("a", 0, 1, asks=True), 0.0)
     flow.credit(answer, 0.1)
     assert flow.on_the_way == 1
 
 
 def test_patience_follows_what_is_usual():
-    flow = Flow()
+    flow = FlowControl()
     assert flow.resumes_s == PATIENCE_S
     for at_s, took_s, patience_s in ((0, 0.01, LEAST_PATIENCE_S), (9, 1, 4), (20, 9, PATIENCE_S)):
         flow.send(chunk("a", at_s, at_s + 1, asks=True), at_s)
@@ -192,14 +192,14 @@ def test_patience_follows_what_is_usual():
 def test_the_window_follows_the_rate_at_most_doubles_and_shrinks_only_if_late(
     window, took_s, after
 ):
-    flow = Flow(window=window)
+    flow = FlowControl(window=window)
     flow.send(chunk("a", 0, 75_000, asks=True), 0.0)
     flow.credit(credit("a", 75_000), took_s)
     assert flow.window == after
 
 
 def test_a_late_credit_for_written_off_bytes_takes_no_room_back():
-    flow = Flow(window=LEAST_WINDOW)
+    flow = FlowControl(window=LEAST_WINDOW)
     for end in (LEAST_WINDOW // 2, LEAST_WINDOW):
         flow.send(chunk("a", end - LEAST_WINDOW // 2, end, asks=True), 0.0)
     assert [flow.has_room(1, now) for now in (1.0, PATIENCE_S)] == [False, True]

@@ -14,7 +14,7 @@ from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.node_plan import plan_node
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import about_of
-from p2pgan.images.joint.replay import Attendance
+from p2pgan.images.joint.replay import TrainingSites
 from p2pgan.plan.inheritance import StartFile
 from p2pgan.plan.prepare import prepare
 from p2pgan.request.planning import Request, choose_settings
@@ -103,7 +103,7 @@ def test_a_former_site_is_rehearsed_at_once_and_a_staying_one_keeps_its_clock(ro
     assert (round(table.clocks()[staying]), table.editions_S.any()) == (6, False)
     assert table.sizes_KS1[:, former, 0].gt(0).tolist() == [False, True, True, False]
     assert not table.behind(is_young=True)
-    (attendance := Attendance(64)).note(table.clocks(), 0)
+    (attendance := TrainingSites(64)).note(table.clocks(), 0)
     assert attendance.silent == [former]
 
 

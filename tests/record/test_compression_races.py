@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from p2pgan.record.parts import Lines
+from p2pgan.record.parts import LogLines
 from p2pgan.record.writer import LogFile, Packer
 
 
@@ -33,7 +33,7 @@ def written(tmp_path, monkeypatch):
         file.close()
         if hides:
             monkeypatch.setattr(os, "listdir", listdir)
-        return lines, [block.lines for block in iter(Lines(log).take, None)]
+        return lines, [block.lines for block in iter(LogLines(log).take, None)]
 
     return write
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from p2pgan.errors import RecordError
 from p2pgan.record import parts
-from p2pgan.record.parts import Lines, is_there, old_part, old_parts, packed
+from p2pgan.record.parts import LogLines, is_there, old_part, old_parts, packed
 from p2pgan.record.reader import Follower, merged, read
 from p2pgan.record.schema import PeerJoined
 
@@ -61,7 +61,7 @@ def test_a_line_may_be_longer_than_what_is_read_at_once(tmp_path, monkeypatch, s
     old_part(log, 2).write_bytes(b"three\n\nfive\ntorn")
     pack(old_part(log, 2))
     log.write_bytes(b"six\nto")
-    lines = Lines(log)
+    lines = LogLines(log)
     assert everything(lines) == b"one\n" + b"2" * 50 + b"\nthree\n\nfive\nsix\n"
     assert lines.offset == 4
 
@@ -71,7 +71,7 @@ def test_lines_are_numbered_in_their_part(tmp_path, monkeypatch):
     log = tmp_path / "events.jsonl"
     old_part(log, 3).write_bytes(b"a\nb\nc\n")
     log.write_bytes(b"d\n")
-    chunks = list(iter(Lines(log).take, None))
+    chunks = list(iter(LogLines(log).take, None))
     assert [(chunk.path, chunk.first, chunk.number) for chunk in chunks] == [
         (old_part(log, 3), 1, 2),
         (old_part(log, 3), 3, 1),
@@ -85,7 +85,7 @@ def test_nothing_is_lost_or_doubled_whatever_happens_between_two_looks(tmp_path_
     """The writer may move the part that is read, several times, and compress it half read."""
     log = tmp_path_factory.mktemp("log") / "events.jsonl"
     written, taken = b"", b""
-    lines = Lines(log)
+    lines = LogLines(log)
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(parts, "CHUNK_BYTES", 8)
         patched.setattr(parts, "PACKED_CHUNK_BYTES", 8)
@@ -108,7 +108,7 @@ def test_nothing_is_lost_or_doubled_whatever_happens_between_two_looks(tmp_path_
                     chunk = lines.take()
                     taken += chunk.lines if chunk else b""
                 case "read":
-                    assert everything(Lines(log)) == whole
+                    assert everything(LogLines(log)) == whole
         taken += everything(lines)
     assert taken == written[: written.rfind(b"\n") + 1]
 

@@ -14,7 +14,7 @@ from p2pgan.errors import RecordError
 from p2pgan.record import writer as behind
 from p2pgan.record.reader import read
 from p2pgan.record.schema import PeerJoined, PeerLost, Scores
-from p2pgan.record.writer import Line, RecordWriter, WriteBehind
+from p2pgan.record.writer import EncodedRecord, RecordWriter, WriteBehind
 
 FULL = Path("/dev/full")
 needs_full_disk = pytest.mark.skipif(not FULL.exists(), reason="no /dev/full on this system")
@@ -258,7 +258,9 @@ def log(disk, monkeypatch):
 
 
 def line(number, *, is_lesser=False):
-    return Line(b"%d\n" % number, "round_finished" if is_lesser else "vector_sent", is_lesser)
+    return EncodedRecord(
+        b"%d\n" % number, "round_finished" if is_lesser else "vector_sent", is_lesser
+    )
 
 
 def test_what_is_settled_is_written(log, disk):

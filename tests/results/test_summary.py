@@ -29,7 +29,7 @@ from p2pgan.results.saved import Run
 from p2pgan.results.summary import (
     Ensemble,
     Outcome,
-    Standing,
+    Standings,
     consensus_record,
     site_coverage,
 )
@@ -92,7 +92,7 @@ def test_traffic_of_md_gan_is_batches_feedback_and_moves(finished):
         rounds=1,
         iterations=20,
         node_iterations=40,
-        standing=Standing(scores=[], consensus={}),
+        standing=Standings(scores=[], consensus={}),
         messages=1,
         bytes_total=70,
         wall_s=2.0,

@@ -9,7 +9,7 @@ from scipy.sparse import csr_array
 from p2pgan.config.exchange import ExchangeConfig, FederatedConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.mixing.averaging import Rows
+from p2pgan.mixing.averaging import MixingMatrix
 from p2pgan.sim.lockstep.exchange import NodewiseExchange
 from p2pgan.sim.parallel.ranks import RankNodes
 from p2pgan.types import NETS
@@ -81,7 +81,7 @@ def test_weights_that_depend_on_the_networks_are_those_of_the_log(simulated, mon
 
     def spy(self, nets, rows, *rest):
         found.append(dense(mix(self, nets, rows, *rest)))
-        return Rows(csr_array(found[-1]), np.arange(NODES))
+        return MixingMatrix(csr_array(found[-1]), np.arange(NODES))
 
     monkeypatch.setattr(NodewiseExchange, "mix", spy)
     robust = RobustConfig(generator="clipped-gossip:0.1")

@@ -11,7 +11,7 @@ from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.views.diagnosis.findings import Diagnosis, Finding
-from p2pgan.views.diagnosis.links import Link
+from p2pgan.views.diagnosis.links import MeasuredLink
 from p2pgan.views.exports.graph import graph_of
 from p2pgan.views.report.page import report
 from p2pgan.views.summary import summarise
@@ -398,7 +398,7 @@ def test_scoring_is_no_waiting_and_is_named_beyond_a_minute(tmp_path, score_s, k
 
 def link_with(arrived, lost, down_s=0.0):
     times = {"together_s": 100, "down_s": down_s, "transfer_s": 2.5, "latency_s": 0.5}
-    return Link(ends=("a", "b"), arrived=arrived, lost=lost, size_bytes=10**6, **times)
+    return MeasuredLink(ends=("a", "b"), arrived=arrived, lost=lost, size_bytes=10**6, **times)
 
 
 @pytest.mark.always

@@ -11,7 +11,7 @@ from p2pgan.record.schema import Problem
 from p2pgan.record.scores import ScorePoint, spread
 from p2pgan.views import run_figures
 from p2pgan.views.summary import Curves, summarise
-from p2pgan.views.troubles import Outage
+from p2pgan.views.troubles import InjectedFault
 
 
 @pytest.mark.slow
@@ -49,7 +49,9 @@ def test_virtual_time_is_a_choice_beside_iterations_and_shows_faults(run):
     point = ScorePoint(
         iterations=40, time_s=2.5, nodes=1, samples=9, fid=spread([3]), ms=spread([2])
     )
-    outages = [Outage(fault=fault, nodes=["a"], from_s=1, text="") for fault in ("crash", "attack")]
+    outages = [
+        InjectedFault(fault=fault, nodes=["a"], from_s=1, text="") for fault in ("crash", "attack")
+    ]
     curves = Curves(scores=[point], consensus=[])
     summary = replace(summarise(run), curves=curves, outages=outages, virtual_s=3)
     for by_time, x, faults in ((False, 40, []), (True, 2.5, [(1, 3)])):

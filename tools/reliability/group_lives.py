@@ -32,7 +32,7 @@ from p2pgan.cli.group_file import Changes, first_edition, next_edition
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.meeting import check_latest
 from p2pgan.daemon.network.keys import AUTHORIZED, Keyring, check_member, create, retire
-from p2pgan.daemon.start.arrival import Arrival, EditionAtSite
+from p2pgan.daemon.start.arrival import EditionAtSite, NodeStart
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.checkpoint import Checkpoint, encode
 from p2pgan.gan.checkpoint_header import CheckpointHeader
@@ -100,7 +100,7 @@ class Node:
         check_member(site.keys, self.group, site.name, "")
         self.edition.check_folder(site.run, resumes=False)
         self.config = msgspec.structs.replace(config, edition=self.edition.code)
-        self.arrival = Arrival.new(self.config, site.name, self.edition, unsaid)
+        self.arrival = NodeStart.new(self.config, site.name, self.edition, unsaid)
         self.start, code = self.arrival.start, self.edition.code
         self.keys = Keyring(site.keys, site.name, self.group.public_keys, old=self.arrival.old_keys)
         proposal = Proposal(code, self.start.offer or msgspec.UNSET)

@@ -22,7 +22,7 @@ from p2pgan.data.datasets import Dataset, load
 from p2pgan.data.sheets import png_sheet
 from p2pgan.gan.scoring.alignment import ALTERATIONS, altered, blurred
 from p2pgan.gan.scoring.leaks import thumbnails
-from p2pgan.gan.scoring.quality import Copies
+from p2pgan.gan.scoring.quality import CopyCounts
 from p2pgan.gan.scoring.search import Search, are_duplicates, in_parts
 from p2pgan.paths import data_dir
 from p2pgan.pixels import to_float
@@ -63,7 +63,7 @@ def measure(name: str, options: argparse.Namespace) -> None:
     tests, honest, training = np.split(images[order], [count, 2 * count])
     search = Search(in_parts(training))
     of_tests, of_honest = (search.matches(in_parts(one)) for one in (tests, honest))
-    rule = Copies.by_ratios(of_honest.ratios_K, of_tests.ratios_K, len(training))
+    rule = CopyCounts.by_ratios(of_honest.ratios_K, of_tests.ratios_K, len(training))
     of_training = search.matches(in_parts(training), torch.arange(len(training)))
     twins = of_training.places_K.where(are_duplicates(of_training.ratios_K), -1).numpy()
     shares, pairs, left_out = {}, {True: [], False: []}, 0

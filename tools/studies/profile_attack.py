@@ -13,7 +13,7 @@ from torch import Tensor
 
 from p2pgan.images.joint.prior.dividing import RareLabels, divided
 from p2pgan.images.joint.prior.frames import Frames
-from p2pgan.images.joint.prior.profiles import TONE_NOISE, Cluster, Profile, profile_of
+from p2pgan.images.joint.prior.profiles import TONE_NOISE, ImageCluster, Profile, profile_of
 
 _LEAST, _RIDGE = 16, 0.3
 
@@ -23,7 +23,7 @@ def made_up_profile(values_MD: Tensor, labels: np.ndarray, frames: Frames, name:
     patients = np.arange(len(labels))
     rare = RareLabels(values_MD, (), patients, _LEAST)
     clusters = [
-        Cluster(label, values_MD[rows], rows, np.array([f"{name} {row}" for row in rows]))
+        ImageCluster(label, values_MD[rows], rows, np.array([f"{name} {row}" for row in rows]))
         for label in np.unique(labels).tolist()
         for rows in divided(values_MD, np.flatnonzero(labels == label), patients, _LEAST, rare)
     ]

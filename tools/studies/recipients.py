@@ -35,7 +35,7 @@ from torch import Tensor
 
 from p2pgan.gan.scoring.leaks import by_likelihood
 from p2pgan.images.audit.joint import details_of, realness_of
-from p2pgan.images.joint.examples import Described
+from p2pgan.images.joint.examples import DescribedImages
 from p2pgan.images.joint.family import JointFamily
 from p2pgan.images.joint.md_joint import JointPayloads
 from p2pgan.pixels import to_float
@@ -64,7 +64,7 @@ class Attacker:
         asked = np.r_[:EACH, trained : trained + STRANGERS]
         self._asked = asked[np.isin(labels[asked], self._site.profile.labels)]
         self.is_member = self._asked < EACH
-        self.real = Described(
+        self.real = DescribedImages(
             torch.from_numpy(to_float(images[self._asked])),
             self._all_MD[self._asked],
             torch.from_numpy(labels[self._asked]).long(),

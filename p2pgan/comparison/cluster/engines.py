@@ -68,7 +68,7 @@ class Engine(Protocol):
 
 
 def engine_of(cluster: Cluster) -> Engine:
-    return Slurm(cluster) if cluster.engine == "slurm" else Local(cluster)
+    return Slurm(cluster) if cluster.engine == "slurm" else LocalEngine(cluster)
 
 
 def check_available(cluster: Cluster) -> None:
@@ -219,7 +219,7 @@ def _quoted(text: str) -> str:
     return f"`{'; '.join(text.strip().splitlines()[:3])}`"
 
 
-class Local:
+class LocalEngine:
     """An engine that runs each `Submission` as one process on this machine's CPU."""
 
     poll_s = 0.2

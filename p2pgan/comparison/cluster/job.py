@@ -229,7 +229,7 @@ def _digest(source: str) -> str:
 TAIL_BYTES: Final = 4096
 
 
-class Record(msgspec.Struct, frozen=True):
+class JobRecord(msgspec.Struct, frozen=True):
     engine: EngineName
     runs: tuple[str, ...]
     """The run names, in the order of the job array."""
@@ -250,7 +250,7 @@ class Submission:
     """Jobs that were submitted together."""
 
     folder: Path
-    record: Record
+    record: JobRecord
 
     @classmethod
     def create(
@@ -269,7 +269,7 @@ class Submission:
         except OSError as error:
             message = f"cannot create a folder for jobs: {error.strerror or error}"
             raise RecordError(message=message, at=str(folder)) from None
-        submission = cls(folder, Record(engine, tuple(orders)))
+        submission = cls(folder, JobRecord(engine, tuple(orders)))
         for index, order in enumerate(orders.values()):
             write_atomic(submission.order(index), msgspec.msgpack.encode(order), RecordError)
         submission.note_id("")
@@ -331,7 +331,7 @@ def open_submissions(directory: ComparisonDirectory) -> list[Submission]:
     submissions = []
     for file in sorted(directory.jobs.absolute().glob(f"p2pgan-{'[0-9a-f]' * 12}.json")):
         try:
-            record = msgspec.json.decode(file.read_bytes(), type=Record)
+            record = msgspec.json.decode(file.read_bytes(), type=JobRecord)
         except (OSError, msgspec.DecodeError) as error:
             raise RecordError(
                 message="cannot read the record of submitted jobs: "

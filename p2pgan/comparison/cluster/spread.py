@@ -63,7 +63,7 @@ class _Job:
     """When it was first seen completed without a summary."""
 
 
-class Spread:
+class JobSpread:
     """Submits the runs of a comparison as Slurm or local jobs, and waits for them.
 
     Args:

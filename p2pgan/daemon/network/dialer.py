@@ -84,7 +84,7 @@ class PeerSocket:
 
 
 @dataclass(slots=True)
-class Target:
+class DialedPeer:
     """The addresses and retry state of a peer that this node wants to be connected to."""
 
     addresses: tuple[str, ...]
@@ -121,7 +121,7 @@ class Dialer:
         self._context, self._poller, self._intake = context, poller, intake
         self._keys, self._clock, self._say = keys, clock, say
         self._resolver = Resolver()
-        self.targets: dict[str, Target] = {}
+        self.targets: dict[str, DialedPeer] = {}
         self.sockets: dict[str, PeerSocket] = {}
         self._names: dict[int, str] = {}
         """The peer of each socket's and monitor's descriptor."""
@@ -138,7 +138,7 @@ class Dialer:
         Raises:
             TransportError: if ZeroMQ rejects the address.
         """
-        self.targets[peer] = Target(tuple(dict.fromkeys(addresses)))
+        self.targets[peer] = DialedPeer(tuple(dict.fromkeys(addresses)))
         self._call(peer)
 
     def hang_up(self, peer: str) -> None:
@@ -169,7 +169,7 @@ class Dialer:
         target.problem = "another node answers there"
         if len(target.addresses) == 1:
             return False
-        self.targets[peer] = Target(target.addresses[1:])
+        self.targets[peer] = DialedPeer(target.addresses[1:])
         self._call_later(peer, 0.0)
         return True
 
@@ -281,7 +281,7 @@ class Dialer:
                 peer.stream_fd = report["value"]
                 self._intake.opened(report["value"], name)
             elif event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
-                target = self.targets[name] = Target(target.addresses)
+                target = self.targets[name] = DialedPeer(target.addresses)
                 events.append(ev.LinkUp(peer=name))
             elif event == zmq.EVENT_DISCONNECTED:
                 peer.stream_fd = None

@@ -28,7 +28,7 @@ ONLY_DIALS_OUT: Final = "it only dials out"
 SILENT: Final = "no name server answers"
 
 
-class Found(NamedTuple):
+class LookupResult(NamedTuple):
     """The result of a DNS lookup: the IP addresses found, or the reason why there are none."""
 
     addresses: tuple[str, ...] = ()
@@ -73,11 +73,11 @@ class Resolver:
         self._numbers: dict[str, list[str]] = {}
         self._problems: dict[str, str] = {}
 
-    def find(self, address: str) -> Found:
+    def find(self, address: str) -> LookupResult:
         """Returns the cached result for an address, and starts a lookup to refresh it."""
         host = name_in(address)
         if host is None:
-            return Found((address,))
+            return LookupResult((address,))
         self._collect()
         if host not in self._lookups and len(self._lookups) < LOOKUPS_MAX:
             self._lookups[host] = Lookup(host)
@@ -100,15 +100,15 @@ class Resolver:
                 self._problems[host] = SILENT
 
 
-def look_up(address: str, timeout_s: float | None = None) -> Found:
+def look_up(address: str, timeout_s: float | None = None) -> LookupResult:
     """Resolves an address, blocking for `timeout_s` or `LOOKUP_S` at most."""
     host = name_in(address)
     if host is None:
-        return Found((address,))
+        return LookupResult((address,))
     lookup = Lookup(host)
     lookup.join(LOOKUP_S if timeout_s is None else timeout_s)
     if lookup.is_alive():
-        return Found(problem=SILENT)
+        return LookupResult(problem=SILENT)
     return _found(address, lookup.numbers, lookup.problem)
 
 
@@ -145,8 +145,8 @@ def _number_in(address: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | 
         return None
 
 
-def _found(address: str, numbers: Iterable[str], problem: str) -> Found:
-    return Found(tuple(with_host(address, number) for number in numbers), problem)
+def _found(address: str, numbers: Iterable[str], problem: str) -> LookupResult:
+    return LookupResult(tuple(with_host(address, number) for number in numbers), problem)
 
 
 class Places(NamedTuple):

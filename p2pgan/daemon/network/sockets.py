@@ -539,7 +539,7 @@ STATUS: Final = "/proc/self/statm"
 
 
 @dataclass(slots=True)
-class Source:
+class ConnectionCounts:
     """The counts of bytes read and of malformed messages for one connection."""
 
     peer: str = ""
@@ -568,7 +568,7 @@ class Intake:
     """
 
     def __init__(self) -> None:
-        self._connections: dict[int, Source] = {}
+        self._connections: dict[int, ConnectionCounts] = {}
         self._early: set[int] = set()
         """Callers whose first message was read before the monitor reported them."""
         self._size = resident_bytes()
@@ -584,7 +584,7 @@ class Intake:
         """
         is_known = bool(peer) or descriptor in self._early
         self._early.discard(descriptor)
-        self._connections[descriptor] = Source(peer, is_stranger=not is_known)
+        self._connections[descriptor] = ConnectionCounts(peer, is_stranger=not is_known)
 
     def closed(self, descriptor: int) -> None:
         self._connections.pop(descriptor, None)
@@ -608,7 +608,7 @@ class Intake:
         if descriptor is not None and descriptor in self._connections:
             self._connections[descriptor].shares = TRUNK_SHARES
 
-    def spoilt(self, descriptor: int | None) -> dict[int, Source]:
+    def spoilt(self, descriptor: int | None) -> dict[int, ConnectionCounts]:
         """Counts a malformed message, and closes its connection after more than `RUBBISH_MAX`.
 
         Returns `{descriptor: counters}` if the connection was closed, and an empty dict otherwise.
@@ -628,7 +628,7 @@ class Intake:
         self._watched_s = now
         return now >= self._looked_s + LOOK_S or resident_bytes() > self._size + GROWTH_BYTES
 
-    def look(self, now: float, neighbors: int) -> dict[int, Source]:
+    def look(self, now: float, neighbors: int) -> dict[int, ConnectionCounts]:
         """Closes connections that hold too much unread data, if a periodic check is due.
 
         Incoming connections that have not sent a message yet are also closed, oldest first, if
@@ -683,7 +683,7 @@ def resident_bytes() -> int:
     return 0
 
 
-def _held(descriptor: int, connection: Source) -> int:
+def _held(descriptor: int, connection: ConnectionCounts) -> int:
     """Returns the number of bytes that a connection has received but we have not read."""
     came, spoke = received_bytes(descriptor), connection.has_spoken
     if came is None:

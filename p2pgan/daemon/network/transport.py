@@ -26,15 +26,15 @@ from p2pgan.daemon.network.auth import Authenticator
 from p2pgan.daemon.network.circuits.handshakes import Handshakes
 from p2pgan.daemon.network.circuits.routing import Routing, Station
 from p2pgan.daemon.network.circuits.sealing import is_envelope
-from p2pgan.daemon.network.circuits.switch import End, Trunk
+from p2pgan.daemon.network.circuits.switch import CircuitEnd, Trunk
 from p2pgan.daemon.network.dialer import Dialer
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.names import places_of
 from p2pgan.daemon.network.sockets import (
     LINGER_MS,
+    ConnectionCounts,
     Heard,
     Intake,
-    Source,
     endpoint,
     has_message,
     listen,
@@ -249,7 +249,7 @@ class Transport:
                 self._poller.register(one, zmq.POLLOUT if is_writing else zmq.POLLIN)
             self._polled_control = awaited
 
-    def _wait(self, wait_s: float) -> tuple[dict[Any, int], Mapping[int, Source]]:
+    def _wait(self, wait_s: float) -> tuple[dict[Any, int], Mapping[int, ConnectionCounts]]:
         """Waits up to `wait_s` for input, while watching for connections that send too much.
 
         Returns the sockets that are ready, and the connections that were closed for flooding.
@@ -285,7 +285,7 @@ class Transport:
                 del self._ended[route]
                 self._handshakes.left(route)
 
-    def _flooded(self, floods: Mapping[int, Source]) -> None:
+    def _flooded(self, floods: Mapping[int, ConnectionCounts]) -> None:
         for descriptor, flood in floods.items():
             caller = None
             if self._authenticator is not None and not flood.peer:
@@ -518,7 +518,7 @@ def _in_thread(look: Callable[[], Collection[str]]) -> Future[Collection[str]]:
     return found
 
 
-def _way(end: End | None, *, is_direct: bool) -> Way:
+def _way(end: CircuitEnd | None, *, is_direct: bool) -> Way:
     if end is None:
         return "direct" if is_direct else "none"
     return "reverse" if end.relay is None else "relayed"

@@ -431,7 +431,7 @@ def _written(content: bytes) -> Path:
 
 
 @dataclass(kw_only=True)
-class Arrival:
+class NodeStart:
     """One start of a node that the overlay lists. Nothing is written before `make_room`."""
 
     node: str
@@ -448,7 +448,9 @@ class Arrival:
     account: Account = field(default_factory=dict)
 
     @classmethod
-    def new(cls, config: RunConfig, node: str, edition: EditionAtSite | None, say: Say) -> Arrival:
+    def new(
+        cls, config: RunConfig, node: str, edition: EditionAtSite | None, say: Say
+    ) -> NodeStart:
         """Returns the first start of a node in a run."""
         arrival = cls(node=node, waits=config.daemon.start_wait_s > 0, edition=edition)
         if edition is not None:
@@ -466,7 +468,7 @@ class Arrival:
     @classmethod
     def resumed(
         cls, config: RunConfig, node: str, run: RunDirectory, given: Collection[str]
-    ) -> Arrival:
+    ) -> NodeStart:
         """Returns a later start. A node that only hands out its result waits for nobody."""
         stored, outcome = stored_config(run), stored_outcome(run, node)
         is_longer = (config.minutes, config.iterations) != (stored.minutes, stored.iterations)

@@ -34,7 +34,7 @@ from p2pgan.daemon.joining import overlay_file
 from p2pgan.daemon.log import plan_line
 from p2pgan.daemon.meeting import Attendance
 from p2pgan.daemon.network.keys import Keyring, check_member, folder_of
-from p2pgan.daemon.start.arrival import Arrival, EditionAtSite
+from p2pgan.daemon.start.arrival import EditionAtSite, NodeStart
 from p2pgan.daemon.start.group import with_group
 from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.start.other_sites import Others, check_classes, other_sites, with_agreed_classes
@@ -206,7 +206,7 @@ class _ListedNode:
             run=options.run or directories.name_of(there), out=there.path
         )
 
-    def _arrive(self) -> Arrival:
+    def _arrive(self) -> NodeStart:
         """Does all that must precede the node's first message, and tells the terms."""
         options, edition = self.options, self.edition
         if self.is_new:
@@ -214,9 +214,9 @@ class _ListedNode:
         if self.config.daemon.start_wait_s and not options.resume:
             _check_before_waiting(self.config, options)
         if self.there is not None:
-            arrival = Arrival.resumed(self.config, self.name, self.there, self.given)
+            arrival = NodeStart.resumed(self.config, self.name, self.there, self.given)
         elif options.resume:  # there is no such run, which `share_directory` reports
-            arrival = Arrival(node=self.name, waits=False)
+            arrival = NodeStart(node=self.name, waits=False)
         else:
             if edition is not None:
                 self.given |= (held := edition.held_settings(self.given))
@@ -225,7 +225,7 @@ class _ListedNode:
                 edition.check_protection(self.config, {*self.chosen, *TUNED_PROTECTIONS})
             code = edition.code if edition else ""
             self.config = replace(self.config, edition=code, start_fingerprint="")
-            arrival = Arrival.new(self.config, self.name, edition, self.say)
+            arrival = NodeStart.new(self.config, self.name, edition, self.say)
         for line in arrival.key_lines(self.config, options.out):
             self.say(line)
         listed = listed_in(self.config.overlay)
@@ -233,7 +233,7 @@ class _ListedNode:
         tell_terms(self.config, self.name, receivers, self.say, resumes=options.resume)
         return arrival
 
-    def _request(self, arrival: Arrival, others: Others) -> Request:
+    def _request(self, arrival: NodeStart, others: Others) -> Request:
         """Returns the run that the node asks for, with what follows from the meeting."""
         config, given, (sites, form, waiting) = self.config, self.given, others
         if arrival.start is not None:
@@ -280,7 +280,7 @@ class _ListedNode:
         self,
         plan: LoadedPlan,
         node: str,
-        arrival: Arrival,
+        arrival: NodeStart,
         waiting: Attendance | None,
         place: tuple[str, RunDirectory],
     ) -> None:

@@ -24,7 +24,7 @@ from p2pgan.daemon.meeting import READING_PATIENCE, Attendance
 from p2pgan.daemon.network.keys import Keyring, is_local
 from p2pgan.daemon.network.sockets import allow_descriptors
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.start.arrival import AgreedStart, Arrival
+from p2pgan.daemon.start.arrival import AgreedStart, NodeStart
 from p2pgan.daemon.start.group import terms_of
 from p2pgan.daemon.start.node_options import NodeOptions
 from p2pgan.daemon.startup import key_folder
@@ -79,7 +79,7 @@ def other_sites(
     config: RunConfig,
     given: Collection[str],
     options: NodeOptions,
-    arrival: Arrival,
+    arrival: NodeStart,
     say: Say,
     *,
     is_new: bool,

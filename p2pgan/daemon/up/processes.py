@@ -106,7 +106,7 @@ EXIT_NO_FORK_SERVER: Final = 255
 
 
 @dataclass(frozen=True, kw_only=True)
-class Progress:
+class UpProgress:
     """The progress of all nodes together."""
 
     iterations: int
@@ -335,7 +335,10 @@ class NodeProcesses:
     # -- watching ----------------------------------------------------------------------------------
 
     def watch(
-        self, on_progress: Callable[[Progress], None], view: MergedView, say: Callable[[str], None]
+        self,
+        on_progress: Callable[[UpProgress], None],
+        view: MergedView,
+        say: Callable[[str], None],
     ) -> None:
         """Reports progress, records and failures until all processes have ended for good."""
         while not all(child.is_over for child in self.children):
@@ -427,7 +430,7 @@ class NodeProcesses:
         error = error_line(self._stderr(child.node), child.stderr_start) if code == 1 else ""
         return error or f"ended with exit status {code}"
 
-    def _progress(self) -> Progress:
+    def _progress(self) -> UpProgress:
         system = self.plan.system
         counted = [child for child in self.children if system.is_owner(child.node)]
         living = [child for child in counted if not child.is_over]
@@ -437,7 +440,7 @@ class NodeProcesses:
             limit_s = self.plan.limit_s
             share = min(1.0, max(child.used_s for child in counted) / limit_s)
             total, lefts_s = 0, [(1 - share) * limit_s]
-        return Progress(
+        return UpProgress(
             iterations=sum(child.iterations for child in counted),
             iterations_total=total * len(counted),
             share=share,

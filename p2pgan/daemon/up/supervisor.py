@@ -21,7 +21,7 @@ from p2pgan.config.toml import with_settings
 from p2pgan.daemon.directory import name_of, node_lock, resumed_config
 from p2pgan.daemon.network.keys import provide
 from p2pgan.daemon.up.forks import warm_up
-from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy
+from p2pgan.daemon.up.processes import NodeProcesses, RestartPolicy, UpProgress
 from p2pgan.errors import P2PGanError, RecordError, TransportError
 from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
@@ -144,7 +144,7 @@ def up(
     data_dir: Path,
     out: Path | None,
     *,
-    on_progress: Callable[[Progress], None],
+    on_progress: Callable[[UpProgress], None],
     say: Callable[[str], None],
     options: UpOptions = UpOptions(),
 ) -> UpOutcome:

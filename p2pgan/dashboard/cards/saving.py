@@ -44,7 +44,7 @@ _LINE_INCHES: Final = 0.145
 _LETTERS_PER_INCH: Final = 18
 
 
-class Table(Drawing, frozen=True):
+class ExportedTable(Drawing, frozen=True):
     """A table to export. Without column titles (`head`), each row is a name and a value."""
 
     rows: list[list[Cell]]
@@ -123,7 +123,7 @@ class Sheet(msgspec.Struct, frozen=True):
     fid: float | None = None
 
 
-class Samples(Drawing, frozen=True):
+class SampleGrids(Drawing, frozen=True):
     """Labeled grids of generated images to export, drawn side by side."""
 
     sheets: Annotated[list[Sheet], SOME]
@@ -146,7 +146,7 @@ class Samples(Drawing, frozen=True):
         draw_sheets(figure, *self._grid())
 
 
-class Classes(Drawing, frozen=True):
+class ClassCounts(Drawing, frozen=True):
     """The number of images of each class that each node holds."""
 
     nodes: Annotated[list[str], SOME]
@@ -183,12 +183,12 @@ _TYPES: Final = {
 }
 
 
-class Card(msgspec.Struct, frozen=True):
+class ExportedCard(msgspec.Struct, frozen=True):
     """The body of an export request: the parts of a dashboard panel, and the file format."""
 
     format: Literal["svg", "pdf", "png", "csv"]
     parts: Annotated[
-        list[Table | Chart | Samples | Classes | Matrix | Map],
+        list[ExportedTable | Chart | SampleGrids | ClassCounts | Matrix | Map],
         msgspec.Meta(min_length=1),
     ]
     caption: str = ""
@@ -204,7 +204,7 @@ async def answer(request: Request) -> Response:
         body += chunk
         _check(len(body), BYTES_MAX, "bytes")
     try:
-        card = msgspec.json.decode(body, type=Card)
+        card = msgspec.json.decode(body, type=ExportedCard)
         file = await run_in_threadpool(_csv if card.format == "csv" else _figure, card)
     except (msgspec.DecodeError, ValueError, OverflowError, OSError, SyntaxError) as error:
         # Pillow raises the last two for a damaged picture.
@@ -220,7 +220,7 @@ def _check(size: float, most: int, unit: str) -> None:
         )
 
 
-def _csv(card: Card) -> bytes:
+def _csv(card: ExportedCard) -> bytes:
     """Returns the data of all parts of a dashboard panel as one CSV file."""
     columns = list(
         dict.fromkeys(name for part in card.parts for row in part.data() for name in row)
@@ -233,7 +233,7 @@ def _csv(card: Card) -> bytes:
     return file.getvalue().encode()
 
 
-def _figure(card: Card) -> bytes:
+def _figure(card: ExportedCard) -> bytes:
     """Draws the parts of a dashboard panel one below the other, and returns the image file."""
     pngs = [png for part in card.parts for png in part.pngs()]
     if any(png[12:16] != b"IHDR" for png in pngs):

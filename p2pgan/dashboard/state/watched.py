@@ -50,7 +50,7 @@ _SIDE = 24
 """Side of the grid of candidate positions for late nodes."""
 
 
-class Places:
+class MapPositions:
     """The positions of the nodes on the dashboard's map, by node index.
 
     Nodes of the initial graph `overlay` follow its layout. Later ones go where there is most room.
@@ -148,7 +148,7 @@ class WatchedRun:
     def __init__(self, name: str, log: Log, clock: Callable[[], float] = time.time) -> None:
         self.name, self.log, self._clock = name, log, clock
         overlay = _overlay_of(log)
-        self.timeline, self.places = Timeline(log, overlay), Places(overlay)
+        self.timeline, self.places = Timeline(log, overlay), MapPositions(overlay)
         self.sites = self.timeline.chronicle.names = site_names(log)
         self.whole = RunState(named(log)) if self.sites else self.timeline.state
         """The reading whose sentences call the sites by name, while the page knows them by id."""

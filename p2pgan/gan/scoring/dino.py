@@ -48,7 +48,9 @@ class Dino(nn.Module):
         self.first = nn.Buffer(tensors["embeddings.cls_token"] + trained[:, :1])
         weight, bias = _layer(tensors, "embeddings.patch_embeddings.projection")
         self.embedding = _Dense(weight.flatten(1), bias)
-        self.blocks = nn.ModuleList(_Block(tensors, block) for block in range(max(taps) + 1))
+        self.blocks = nn.ModuleList(
+            _TransformerBlock(tensors, block) for block in range(max(taps) + 1)
+        )
 
     def forward(self, images_BCHW: Tensor) -> list[Tensor]:
         """Returns the normalized tokens `(B, T, M)` after each tap, with the class token first."""
@@ -72,7 +74,7 @@ class _Dense(nn.Module):
         return functional.linear(x_BTM, self.weight, self.bias)
 
 
-class _Block(nn.Module):
+class _TransformerBlock(nn.Module):
     """A transformer block, with the weights of its norms and scales folded into its layers."""
 
     def __init__(self, tensors: Mapping[str, Tensor], number: int) -> None:

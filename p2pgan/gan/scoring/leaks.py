@@ -17,7 +17,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.scoring.merit import recognition
-from p2pgan.gan.scoring.quality import Copies
+from p2pgan.gan.scoring.quality import CopyCounts
 from p2pgan.gan.scoring.search import in_parts, nearest_patients, shrunk
 from p2pgan.pixels import ImagesU8
 
@@ -99,7 +99,7 @@ def _exact_threshold(sorted_N: Tensor, share: float) -> float:
 
 
 @dataclass(frozen=True)
-class FoundCopies(Copies):
+class FoundCopies(CopyCounts):
     """Copies by their ratios. `tests` counts the real images that have set the thresholds."""
 
     limit: int = 0

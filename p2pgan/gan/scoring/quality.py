@@ -50,7 +50,7 @@ TOO_MANY: Final = 0.05
 
 
 @dataclass(frozen=True)
-class Copies:
+class CopyCounts:
     """The result of searching generated images for copies of training images."""
 
     images: int
@@ -65,14 +65,14 @@ class Copies:
     """The ratio below which 1 % of those test images lie."""
 
     @staticmethod
-    def by_ratios(generated_K: Tensor, tests_M: Tensor, training: int) -> Copies:
+    def by_ratios(generated_K: Tensor, tests_M: Tensor, training: int) -> CopyCounts:
         """Counts the near ones by the ratios of a `Search`. Duplicate test images do not count."""
         held_out = tests_M[~are_duplicates(tests_M)]
         threshold = DUPLICATE_MAX
         if len(held_out):
             threshold = min(float(held_out.quantile(NEAR, interpolation="lower")), _RATIO_MAX)
         near = int((generated_K < threshold).sum())
-        return Copies(len(generated_K), near, training, len(held_out), threshold)
+        return CopyCounts(len(generated_K), near, training, len(held_out), threshold)
 
     @property
     def are_many(self) -> bool:
@@ -240,7 +240,7 @@ SURE = 0.9
 
 
 @dataclass(frozen=True, kw_only=True)
-class Quality:
+class MeasuredQuality:
     """All quality metrics of one set of images. They are NaN if any image is not finite."""
 
     samples: int
@@ -269,15 +269,15 @@ class Quality:
     copies: float = math.nan
     """Share of the images that are nearer to a training image than 99 % of the test images are."""
     copies_limit: float = math.nan
-    """The share of copies above which a generator counts as copying; see `Copies.are_many`."""
+    """The share of copies above which a generator counts as copying; see `CopyCounts.are_many`."""
     margin: float = math.nan
     """Half the width of the FID's 95 % interval; NaN with too few test images."""
     histogram: tuple[float, ...]
     """Share of the images in each class, by the scorer."""
 
     @classmethod
-    def of_numbers(cls, numbers: Sequence[float]) -> Quality:
-        """Rebuilds a `Quality` from the result of `numbers`."""
+    def of_numbers(cls, numbers: Sequence[float]) -> MeasuredQuality:
+        """Rebuilds a `MeasuredQuality` from the result of `numbers`."""
         figures = dict(zip(_FIGURES, numbers, strict=False))
         counts = {name: int(figures.pop(name)) for name in _COUNTS}
         return cls(**figures, **counts, histogram=tuple(numbers[len(_FIGURES) :]))  # type: ignore[arg-type]
@@ -287,11 +287,11 @@ class Quality:
         return [*(getattr(self, name) for name in _FIGURES), *self.histogram]
 
 
-_FIGURES = tuple(field.name for field in fields(Quality) if field.name != "histogram")
+_FIGURES = tuple(field.name for field in fields(MeasuredQuality) if field.name != "histogram")
 _COUNTS = ("samples", "compared", "nearest_samples")
 
 FIGURES = len(_FIGURES)
-"""The number of fields of a `Quality`, without its histogram."""
+"""The number of fields of a `MeasuredQuality`, without its histogram."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -312,7 +312,7 @@ class Yardstick:
 
     def quality(
         self, images_KCHW: Tensor, *, probes_KCHW: Tensor | None = None, _classes: int = 0
-    ) -> Quality:
+    ) -> MeasuredQuality:
         """Computes FID, precision, recall and the other quality metrics of generated images.
 
         Args:
@@ -332,7 +332,7 @@ class Yardstick:
         nearest_K, _ = nearest_neighbors(probes_KCHW, self.training(), self.scorer.device)
         copies = self._copies(probes_KCHW)
         margin = self._origins and joined(*margins(self._reference, [features_KF], _classes))
-        return Quality(
+        return MeasuredQuality(
             samples=len(images_KCHW),
             fid=scores.fid,
             ms=scores.ms,
@@ -350,7 +350,7 @@ class Yardstick:
             histogram=tuple(histogram_C.tolist()),
         )
 
-    def real(self, images_MCHW: Tensor) -> Quality:
+    def real(self, images_MCHW: Tensor) -> MeasuredQuality:
         """Computes the quality metrics of real training images, as a baseline for generators.
 
         The distance to the nearest training image is measured from test images instead, because a
@@ -368,8 +368,8 @@ class Yardstick:
             return Reference.of(self._features_MF)
         return KnownReference.with_origins(self._features_MF, self._origins)
 
-    def _copies(self, images_KCHW: Tensor) -> Copies:
-        return Copies.by_ratios(self._search.matches([images_KCHW]).ratios_K, self._ratios_M, 0)
+    def _copies(self, images_KCHW: Tensor) -> CopyCounts:
+        return CopyCounts.by_ratios(self._search.matches([images_KCHW]).ratios_K, self._ratios_M, 0)
 
     @cached_property
     def _search(self) -> Search:
@@ -405,8 +405,8 @@ class Yardstick:
             return math.nan
         return float((probabilities_KC.amax(1) >= SURE).double().mean())
 
-    def _diverged(self, samples: int, compared: int, nearest_samples: int) -> Quality:
-        return Quality(
+    def _diverged(self, samples: int, compared: int, nearest_samples: int) -> MeasuredQuality:
+        return MeasuredQuality(
             samples=samples,
             fid=math.nan,
             ms=math.nan,

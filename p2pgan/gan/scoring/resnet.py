@@ -65,7 +65,9 @@ class ResNetFeatures(nn.Module):
         self.first = folded_convolution(tensors, "conv1", "bn1", stride=2)
         self.blocks = nn.Sequential(
             *(
-                _Block(tensors, f"layer{stage}.{index}", stride=2 if stage > 1 > index else 1)
+                _ResidualBlock(
+                    tensors, f"layer{stage}.{index}", stride=2 if stage > 1 > index else 1
+                )
                 for stage in range(1, len(MAPS) + 1)
                 for index in range(2)
             )
@@ -111,7 +113,7 @@ def _colours(device: torch.device, dtype: torch.dtype) -> Tensor:
         return torch.tensor([_MEAN, _DEVIATION], dtype=dtype, device=device)[..., None, None]
 
 
-class _Block(nn.Module):
+class _ResidualBlock(nn.Module):
     """A residual block of two convolutions and a shortcut."""
 
     def __init__(self, tensors: Mapping[str, Tensor], name: str, stride: int) -> None:

@@ -39,7 +39,7 @@ DRAWS: Final = 12
 """The number of noise draws that estimate the bias. Their error is far below the noise's own."""
 
 
-class Noise(NamedTuple):
+class NoiseScales(NamedTuple):
     """The standard deviations of the differential-privacy noise in FID's mean and covariance."""
 
     mean: float
@@ -55,7 +55,7 @@ def symmetric(features: int, rng: NoiseSource) -> Tensor:
 
 
 def distance_to_noisy(
-    real: tuple[Tensor, Tensor], noise: Noise, generated: tuple[Tensor, Tensor]
+    real: tuple[Tensor, Tensor], noise: NoiseScales, generated: tuple[Tensor, Tensor]
 ) -> float:
     """Returns the FID of two (mean, covariance) pairs, corrected for the noise in `real`."""
     (mean_F, noisy_FF), (other_F, covariance_FF) = real, generated
@@ -110,7 +110,7 @@ class Reference:
     covariance_FF: Tensor
     """The unbiased covariance of the features, float64."""
     samples: int
-    noise: Noise | None = None
+    noise: NoiseScales | None = None
     """The privacy noise in the mean and the covariance, or `None` if they are exact."""
 
     @classmethod

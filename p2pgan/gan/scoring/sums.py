@@ -18,7 +18,7 @@ from torch import Tensor
 from p2pgan.errors import ConfigError
 from p2pgan.gan.privacy import noise_for
 from p2pgan.gan.scoring.scorer import Scorer
-from p2pgan.gan.scoring.scores import Noise, Reference, activations, symmetric
+from p2pgan.gan.scoring.scores import NoiseScales, Reference, activations, symmetric
 from p2pgan.seeds import NoiseSource
 
 WORD: Final = np.dtype("<u8")
@@ -104,7 +104,7 @@ class Sums:
         noise = None
         if self.noise_products:
             deviations = self.noise_sum, self.noise_products * NOISE_UNIT
-            noise = Noise(*(variance**0.5 / self.count for variance in deviations))
+            noise = NoiseScales(*(variance**0.5 / self.count for variance in deviations))
         covariance_FF = scatter_FF / (self.count - 1)
         return Reference(mean_F, covariance_FF, samples=round(self.count), noise=noise)
 

@@ -132,7 +132,7 @@ def _initial(shape: tuple[int, ...], rng: np.random.Generator) -> Tensor:
     return torch.from_numpy(rng.standard_normal(shape, np.float32)) * deviation
 
 
-Pairs = tuple[ImagesU8, ImagesU8]
+WithMasks = tuple[ImagesU8, ImagesU8]
 """Images `(K, C, H, W)`, and the label numbers `(K, H, W)` of their masks."""
 
 STEPS, _BATCH, _RATE = 400, 12, 5e-3
@@ -183,7 +183,7 @@ def overlap_loss(logits: Tensor, wanted: Tensor) -> Tensor:
 
 
 def trained_segmenter(
-    sets: Sequence[Pairs], labels: int, rng: np.random.Generator, device: torch.device
+    sets: Sequence[WithMasks], labels: int, rng: np.random.Generator, device: torch.device
 ) -> nn.Module:
     """Trains a new segmenter for so many `labels`. Each set gets an equal part of every batch."""
     chances = [_chances(masks_KHW, labels) for _, masks_KHW in sets]
@@ -213,7 +213,7 @@ def _chances(masks_KHW: ImagesU8, labels: int) -> np.ndarray:
 
 
 def _batch(
-    sets: Sequence[Pairs],
+    sets: Sequence[WithMasks],
     chosen: Sequence[np.ndarray],
     labels: int,
     rng: np.random.Generator,

@@ -24,7 +24,7 @@ from p2pgan.gan.scoring.leaks import (
     chance_of_preference,
     thumbnails,
 )
-from p2pgan.gan.scoring.quality import NEAR, Copies, nearest_neighbors
+from p2pgan.gan.scoring.quality import NEAR, CopyCounts, nearest_neighbors
 from p2pgan.gan.scoring.search import (
     DUPLICATE_MAX,
     Matches,
@@ -100,9 +100,11 @@ class CopyCheck:
         self._tests, self._members_max = self._independent_tests(), LOOKED_UP
 
     @property
-    def count(self) -> Copies:
+    def count(self) -> CopyCounts:
         """How many samples are nearer to a training image than 99 % of the real images are."""
-        return Copies.by_ratios(self._matches["samples"].ratios_K, self._real, len(self._training))
+        return CopyCounts.by_ratios(
+            self._matches["samples"].ratios_K, self._real, len(self._training)
+        )
 
     def finds_copying(self, *, is_suspected: bool = False) -> bool:
         """Whether the generator copies. If it `is_suspected` already, less evidence suffices."""

@@ -18,7 +18,7 @@ from torch.nn import functional
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
-from p2pgan.gan.family import SiteImages
+from p2pgan.gan.family import ShardedImages
 from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.sampler import Sampler
@@ -26,7 +26,7 @@ from p2pgan.gan.scoring import dino, hub
 from p2pgan.gan.scoring.leaks import Attack, Attacks, by_likelihood
 from p2pgan.gan.size_table import SIZE_UNIT
 from p2pgan.images.joint import critic
-from p2pgan.images.joint.examples import Described
+from p2pgan.images.joint.examples import DescribedImages
 from p2pgan.images.joint.family import JointFamily
 from p2pgan.images.joint.masks import segmented, with_masks
 from p2pgan.images.joint.networks import JointGenerator
@@ -91,7 +91,9 @@ class JointAuditor:
         self._config, self._sampler, self._data, self._sites = config, sampler, data, sites
         self._model, self._rng = sampler.model, stream(sampler.seed, EVERYONE, "audit")
         everything = np.arange(len(data.images))
-        images = SiteImages(data.images, data.labels, {"": everything}, data.patients, data.masks)
+        images = ShardedImages(
+            data.images, data.labels, {"": everything}, data.patients, data.masks
+        )
         (self._examples,) = JointFamily(self._model).examples(config, images, torch.device("cpu"))
         self._members = one_of_each(data.patients_of(everything), self._rng)[:_LOOKED_UP]
         tests = one_of_each(held_out_patients(data), self._rng)
@@ -118,7 +120,7 @@ class JointAuditor:
         }
 
     @cached_property
-    def _real(self) -> tuple[Described, Described]:
+    def _real(self) -> tuple[DescribedImages, DescribedImages]:
         """The training images and the held-out ones, with their descriptions."""
         data = self._data
         return (
@@ -128,7 +130,7 @@ class JointAuditor:
 
     def _described(
         self, images: ImagesU8, labels: np.ndarray, masks: ImagesU8 | None, places: np.ndarray
-    ) -> Described:
+    ) -> DescribedImages:
         describe = self._examples.describe
         descriptions = [
             describe(images[piece])
@@ -137,19 +139,19 @@ class JointAuditor:
             for piece in np.split(places, range(_AT_ONCE, len(places), _AT_ONCE))
             if len(piece)
         ]
-        return Described(
+        return DescribedImages(
             torch.from_numpy(to_float(images[places])),
             torch.cat([torch.zeros(0, self._examples.generator.described), *descriptions]),
             torch.from_numpy(labels[places]).long() * bool(self._model.classes),
         )
 
     @cached_property
-    def _asked(self) -> tuple[list[JointGenerator], Described, Tensor]:
+    def _asked(self) -> tuple[list[JointGenerator], DescribedImages, Tensor]:
         """The site's parts of the generator, its real images, and their classes."""
         network = cast(ModuleNetwork, self._model.generator)
         vectors = self._sampler.generators.values()
         parts = [cast(JointGenerator, network.with_weights(one)) for one in vectors]
-        real = Described._make(map(torch.cat, zip(*self._real, strict=True)))
+        real = DescribedImages._make(map(torch.cat, zip(*self._real, strict=True)))
         return parts, real, torch.tensor(sorted({*real.labels_B.tolist()}))
 
     def attacks_on_weights(self) -> Iterator[tuple[str, Attack, Attack]]:
@@ -173,7 +175,7 @@ class JointAuditor:
         members = len(self._members)
         return Attack.of(scores_M[:members], scores_M[members:], self._sites)
 
-    def _by_fit(self, real: Described, parts: Sequence[tuple[Tensor, Tensor]]) -> Attacks:
+    def _by_fit(self, real: DescribedImages, parts: Sequence[tuple[Tensor, Tensor]]) -> Attacks:
         """Takes descriptions and their labels from each part of the generator that is asked."""
         real_MD = real.descriptions_BD[:, : parts[0][0].shape[1]].double()
         scores = [by_likelihood(real_MD, real.labels_B, one.double(), of) for one, of in parts]
@@ -189,7 +191,7 @@ class JointAuditor:
         )
         return self._attack(torch.stack(scores).amax(0)), self._attack(planted)
 
-    def _by_remaking(self, generator: JointGenerator, real: Described) -> Attacks:
+    def _by_remaking(self, generator: JointGenerator, real: DescribedImages) -> Attacks:
         remade = self._decoded(generator, real.descriptions_BD, real.labels_B)
         planted, members = remade.clone(), slice(len(self._members))
         planted[members] = planted[members].lerp(real.images[members], _PLANTED_SHARE)
@@ -249,13 +251,13 @@ class JointAuditor:
 
     @torch.no_grad()
     def _inputs(
-        self, heads: nn.Module, real: Described, masks: ImagesU8 | None, places: np.ndarray
+        self, heads: nn.Module, real: DescribedImages, masks: ImagesU8 | None, places: np.ndarray
     ) -> list[Tensor]:
         """Returns what the heads are given for some images: feature maps, and then their codes."""
         examples, seen = self._examples, []
         for first in range(0, len(places), _AT_ONCE):
             batch = slice(first, first + _AT_ONCE)
-            sight = examples.sight(Described._make(one[batch] for one in real))
+            sight = examples.sight(DescribedImages._make(one[batch] for one in real))
             features = examples.whitened(sight)
             if masks is not None and examples.recipe.judges_masks:
                 masks_BHW = torch.from_numpy(masks[places[batch]]).long()

@@ -20,8 +20,8 @@ from p2pgan.devices import to_device
 from p2pgan.gan.graphs import Graphs
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring.dino import Dino
-from p2pgan.images.joint.examples import Examples
-from p2pgan.images.joint.transport import LONG_MEMORY, Moments, Transport, refresh
+from p2pgan.images.joint.examples import SiteExamples
+from p2pgan.images.joint.transport import LONG_MEMORY, GaussianTransport, TokenMoments, refresh
 from p2pgan.pixels import to_float
 
 SIDE: Final = 70
@@ -77,13 +77,13 @@ def is_ripe(iterations: int, batch: int) -> bool:
     return iterations * batch >= START
 
 
-def studied_images(examples: Examples, views: int) -> np.ndarray:
+def studied_images(examples: SiteExamples, views: int) -> np.ndarray:
     """Returns the index of each view's real image. A site without any trains without the critic."""
     least = max(examples.least, _PATIENTS_MIN)
     return examples.evenly_by_patient(np.random.default_rng(0), views, least)
 
 
-class Glance(NamedTuple):
+class CriticImages(NamedTuple):
     """The images of a batch that the critic looks at."""
 
     places_B: Tensor
@@ -121,9 +121,9 @@ class Critic:
         """The classes that have a mean."""
         self._studied = self._seen = 0
         """How many views of real images there has been time for, and of generated ones."""
-        self._transports = [Transport() for _ in (*TAPS, *TAPS[-2:])]
+        self._transports = [GaussianTransport() for _ in (*TAPS, *TAPS[-2:])]
         self._graphs = Graphs()
-        self._examples: Examples | None = None
+        self._examples: SiteExamples | None = None
         self._pieces: list[tuple[int, np.ndarray]] = []
         """The real images that are not yet described, each piece with its first view's number."""
 
@@ -131,7 +131,7 @@ class Critic:
     def has_begun(self) -> bool:
         return self._is_trial or self._studied > 0
 
-    def study(self, examples: Examples, network: Network, trained: int) -> None:
+    def study(self, examples: SiteExamples, network: Network, trained: int) -> None:
         """Describes further real images, for as long as the critic would take on `trained` ones.
 
         All at once they would hold up a round. Only a resumed run catches up at once, and so does a
@@ -152,17 +152,17 @@ class Critic:
                 if not self._pieces:
                     transport.aim(moments, is_new=not self._seen)
 
-    def _begin(self, examples: Examples, network: Network) -> None:
+    def _begin(self, examples: SiteExamples, network: Network) -> None:
         indices = studied_images(examples, 0 if self._is_trial else _VIEWS)
         labels = np.unique(examples.labels[indices]).tolist()
         if labels != self._labels:
             self._studied = self._seen = 0
         self._examples, self._network, self._labels = examples, network, labels
-        self._real = [Moments(len(labels)) for _ in self._transports]
+        self._real = [TokenMoments(len(labels)) for _ in self._transports]
         firsts = range(0, len(indices), _AT_ONCE)
         self._pieces = [(first, indices[first : first + _AT_ONCE]) for first in firsts]
 
-    def glance(self, rng: np.random.Generator, labels: np.ndarray) -> Glance | None:
+    def glance(self, rng: np.random.Generator, labels: np.ndarray) -> CriticImages | None:
         """Chooses the last images of a batch whose classes have a mean, once the study is done.
 
         The last are the first to become unpaired, and so most like the generator's samples.
@@ -174,15 +174,15 @@ class Critic:
         classes_B = self._classes(labels[places])
         device, strength = classes_B.device, _STRENGTH * min(1, self._seen / _RAMP)
         uniforms_B3 = self._uniforms(rng, places)
-        return Glance(
+        return CriticImages(
             to_device(places, device), classes_B, uniforms_B3, uniforms_B3.new_full((), strength)
         )
 
-    def attached(self, images_BCHW: Tensor, glance: Glance) -> tuple[Tensor, Sighting]:
+    def attached(self, images_BCHW: Tensor, glance: CriticImages) -> tuple[Tensor, Sighting]:
         """Returns the images, whose gradient from the other losses gets the critic's added."""
         chosen = images_BCHW.detach()[glance.places_B].float().requires_grad_()
         found = self._tokens(chosen, glance.uniforms_B3)
-        tokens = [*map(Transport.whitened, self._transports, found, strict=True)]
+        tokens = [*map(GaussianTransport.whitened, self._transports, found, strict=True)]
         sighting = Sighting([one.detach() for one in tokens], glance.classes_B)
         pairs = zip(self._transports, sighting.tokens, strict=True)
         misses = [transport.gradient(one, glance.classes_B) for transport, one in pairs]

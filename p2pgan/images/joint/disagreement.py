@@ -18,7 +18,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.family import Finding
+from p2pgan.gan.family import OddSite
 from p2pgan.images.joint.networks import JointGenerator, Weights
 from p2pgan.images.joint.prior.flow import are_sound, normal
 from p2pgan.images.joint.prior.profiles import mean_error
@@ -83,7 +83,7 @@ def taught_classes(
     }
 
 
-def findings(sites: Mapping[str, Classes], channels: int) -> list[Finding]:
+def findings(sites: Mapping[str, Classes], channels: int) -> list[OddSite]:
     """Returns the sites that contradict the others.
 
     Of two sites that contradict only each other, either may be right, and the later one is named.
@@ -93,7 +93,7 @@ def findings(sites: Mapping[str, Classes], channels: int) -> list[Finding]:
     for site, others in witnesses.items():
         opposed = [one for one in others if _are_negatives(sites[site], sites[one], channels)]
         if 2 * len(opposed) > len(others):
-            found.append(Finding(site, opposed, {}))
+            found.append(OddSite(site, opposed, {}))
     negatives = {one.site for one in found}
     for site in (site for site in sites if site not in negatives):
         others = [one for one in witnesses[site] if one not in negatives]
@@ -113,7 +113,7 @@ def _witnesses(site: str, sites: Mapping[str, Classes]) -> list[str]:
     return sorted(filter(common.get, common), key=lambda one: -common[one])[:_WITNESSES]
 
 
-def _mislabeled(site: str, others: list[str], sites: Mapping[str, Classes]) -> Iterator[Finding]:
+def _mislabeled(site: str, others: list[str], sites: Mapping[str, Classes]) -> Iterator[OddSite]:
     """Yields a finding if a class looks like another at most of the sites that have both."""
     votes = defaultdict[tuple[int, int], list[str]](list)
     for other in others:
@@ -126,7 +126,7 @@ def _mislabeled(site: str, others: list[str], sites: Mapping[str, Classes]) -> I
     }
     if agreed:
         voters = [one for one in others if any(one in some for some in agreed.values())]
-        yield Finding(site, voters, dict(agreed.keys()))
+        yield OddSite(site, voters, dict(agreed.keys()))
 
 
 class _Scale:

@@ -24,9 +24,9 @@ from p2pgan.images.joint.prior.clusters import Clusters
 from p2pgan.images.joint.prior.dividing import RareLabels, divided, image_shares
 from p2pgan.images.joint.prior.frames import Frames
 from p2pgan.images.joint.prior.noise import secret_of
-from p2pgan.images.joint.prior.profiles import Cluster, Profile, profile_of
+from p2pgan.images.joint.prior.profiles import ImageCluster, Profile, profile_of
 from p2pgan.images.joint.rates import looseness_of, softness_of
-from p2pgan.images.joint.recipe import BASIC, Recipe
+from p2pgan.images.joint.recipe import BASIC, LossRecipe
 from p2pgan.images.joint.site_table import ClassMeans, class_means_of
 from p2pgan.images.joint.views import CENTERED, View
 from p2pgan.pixels import to_float
@@ -65,7 +65,7 @@ class Sight(NamedTuple):
         return [maps[first : first + stages] for first in range(0, len(maps), stages)]
 
 
-class Described(NamedTuple):
+class DescribedImages(NamedTuple):
     """Images in [-1, 1], with their descriptions and their classes."""
 
     images: Tensor
@@ -74,7 +74,7 @@ class Described(NamedTuple):
 
 
 @dataclass(kw_only=True)
-class Examples:
+class SiteExamples:
     """The images that one site trains on. What follows from them is computed at its first use."""
 
     images: np.ndarray
@@ -95,7 +95,7 @@ class Examples:
     """The label number of each pixel of the `images`, for a model with masks."""
     mask_shapes: str = "auto"
     """Which mask labels get a layout, in the words of that setting."""
-    recipe: Recipe = BASIC
+    recipe: LossRecipe = BASIC
 
     @cached_property
     def shares(self) -> dict[int, float]:
@@ -198,7 +198,7 @@ class Examples:
         return torch.stack([self._descriptions[index] for index in indices.tolist()]).cpu()
 
     @cached_property
-    def _divided(self) -> tuple[list[Cluster], np.ndarray]:
+    def _divided(self) -> tuple[list[ImageCluster], np.ndarray]:
         """The images of each cluster, and how often training draws it."""
         places, values_MD = np.concatenate(self._clustered), self._values_MD
         indices, patients = self.shard[places], self.patients[places]
@@ -209,7 +209,9 @@ class Examples:
         for label, chance in zip(np.unique(labels).tolist(), self._classes[1], strict=True):
             of_class = np.flatnonzero(labels == label)
             for rows in divided(values_MD, of_class, patients, self.least, rare):
-                clusters.append(Cluster(label, rare.hidden(rows), patients[rows], secrets[rows]))
+                clusters.append(
+                    ImageCluster(label, rare.hidden(rows), patients[rows], secrets[rows])
+                )
                 chances.append(chance * len(rows) / len(of_class))
         return clusters, np.array(chances)
 
@@ -292,17 +294,17 @@ class Examples:
         indices: np.ndarray = self.shard[[rng.choice(members[one]) for one in classes]]
         return indices
 
-    def batch(self, indices: np.ndarray) -> tuple[Described, Tensor | None]:
+    def batch(self, indices: np.ndarray) -> tuple[DescribedImages, Tensor | None]:
         """Returns some images, and their masks if they have any."""
         masks = None if self.masks is None else to_device(self.masks[indices], self.device).long()
         return self._described(indices), masks
 
-    def _described(self, indices: np.ndarray) -> Described:
+    def _described(self, indices: np.ndarray) -> DescribedImages:
         known = self._descriptions
         for index in {*indices.tolist()} - known.keys():
             # One at a time, so that the rounding is the same in a resumed run.
             known[index] = self._describe(np.array([index]))[0]
-        return Described(
+        return DescribedImages(
             to_device(to_float(self.images[indices]), self.device).contiguous(),
             torch.stack([known[index] for index in indices.tolist()]),
             to_device(self.labels[indices], self.device).long(),
@@ -315,7 +317,7 @@ class Examples:
         orientation = int(rng.choice(self.recipe.orientations))
         return View.of(self.generator.side, uniforms, orientation, self.device)
 
-    def sight(self, batch: Described, view: View | None = None) -> Sight:
+    def sight(self, batch: DescribedImages, view: View | None = None) -> Sight:
         """Shows a batch to the frozen network, by default upright and without zoom or shift."""
         view = view or View.of(self.generator.side, CENTERED, 0, self.device)
         tone = self.generator.tone(batch.descriptions_BD)
@@ -326,7 +328,7 @@ class Examples:
         pairs = zip(sight.maps, self._whitening, strict=True)
         return [pointwise(one, weight, bias) for one, (weight, bias) in pairs]
 
-    def look(self, batch: Described, whitened: Sequence[Tensor]) -> Look:
+    def look(self, batch: DescribedImages, whitened: Sequence[Tensor]) -> Look:
         return Look.of(self.generator, batch.images, batch.descriptions_BD, whitened)
 
     @cached_property

@@ -18,7 +18,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.sites import edition_number
 from p2pgan.gan.building import model_from
 from p2pgan.gan.cohort import adam_of
-from p2pgan.gan.family import Finding, Setup, SiteImages
+from p2pgan.gan.family import OddSite, Setup, ShardedImages
 from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.losses import loss
 from p2pgan.gan.model import Family, Model, TrialCohort
@@ -29,7 +29,7 @@ from p2pgan.images.joint import critic
 from p2pgan.images.joint.conditioning import Describer, Stages
 from p2pgan.images.joint.disagreement import ITERATIONS_MIN, findings, taught_classes
 from p2pgan.images.joint.discriminator import JointDiscriminator
-from p2pgan.images.joint.examples import Examples
+from p2pgan.images.joint.examples import SiteExamples
 from p2pgan.images.joint.features import Features, frozen_network
 from p2pgan.images.joint.networks import JointGenerator, new_joint
 from p2pgan.images.joint.recipe import recipe_of
@@ -125,12 +125,14 @@ class JointFamily(Family):
 
         return Describer(self._tuned(), stages, device), stages
 
-    def examples(self, config: RunConfig, data: SiteImages, device: torch.device) -> list[Examples]:
+    def examples(
+        self, config: RunConfig, data: ShardedImages, device: torch.device
+    ) -> list[SiteExamples]:
         """Returns each node's images as the step sees them."""
         describe, stages = self.describer(config, device)
         labels = data.labels * bool(self.model.classes)
         return [
-            Examples(
+            SiteExamples(
                 images=data.images,
                 labels=labels,
                 shard=shard,
@@ -231,7 +233,7 @@ class JointFamily(Family):
             return "", False
         return _behind_text(table, behind, slots, classes), bool(table.editions_S[behind].any())
 
-    def odd_sites(self, generator_V: Tensor, slots: Mapping[str, int]) -> list[Finding] | None:
+    def odd_sites(self, generator_V: Tensor, slots: Mapping[str, int]) -> list[OddSite] | None:
         table = self.site_table(generator_V).on_cpu().restored()
         clocks, sizes_KS = table.clocks(), table.sizes_KS1[..., 0] * SIZE_UNIT
         if not any(clocks.values()):  # a robust rule lets no clock through
@@ -251,7 +253,7 @@ class JointFamily(Family):
         }
         return findings(sites, generator.channels)
 
-    def odd_shards(self, config: RunConfig, data: SiteImages) -> list[Finding]:
+    def odd_shards(self, config: RunConfig, data: ShardedImages) -> list[OddSite]:
         examples = zip(data.shards, self.examples(config, data, torch.device("cpu")), strict=True)
         return findings({site: own.summaries for site, own in examples}, self.model.kind.channels)
 

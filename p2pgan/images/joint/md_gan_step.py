@@ -33,12 +33,12 @@ from p2pgan.gan.players import Player
 from p2pgan.gan.size_table import AGE_UNIT, WARM_UP, SizeTable
 from p2pgan.images.joint import masks, rates, replay
 from p2pgan.images.joint.descent import Descent
-from p2pgan.images.joint.examples import Described, Examples
+from p2pgan.images.joint.examples import DescribedImages, SiteExamples
 from p2pgan.images.joint.lanes import Lanes
 from p2pgan.images.joint.losses import WEIGHTS
 from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.images.joint.prior.flow import Flow, normal, prior_loss
-from p2pgan.images.joint.replay import Attendance, Teacher
+from p2pgan.images.joint.replay import Teacher, TrainingSites
 from p2pgan.images.joint.site_table import ClassMeans, SiteTable, are_alike, class_means_of
 from p2pgan.images.joint.step import descended, judged
 from p2pgan.images.joint.tuned import TunedGenerator
@@ -56,7 +56,7 @@ new noise, which moves the mean of 20 patients by about 5."""
 _MISFIT_FLOOR: Final = 1e-4
 
 
-class Stage(IntEnum):
+class BatchUse(IntEnum):
     """What a worker is to do with a batch."""
 
     BLANK = 0
@@ -97,19 +97,21 @@ class JointCritic:
 
     STATE: ClassVar = {"rng": "rng"}
 
-    examples: Examples
+    examples: SiteExamples
     loss: Loss
     precision: str
     rng: np.random.Generator
 
-    def answer(self, judge: Bound, stage: Stage, fake: Described) -> tuple[Answer, float, float]:
+    def answer(
+        self, judge: Bound, stage: BatchUse, fake: DescribedImages
+    ) -> tuple[Answer, float, float]:
         """Trains the heads on a batch. Returns the answer, the heads' loss and the decoder's."""
         images, clusters = fake.images.requires_grad_(), self.examples.clusters
         loss_d = loss_g = images.new_zeros(())
         gradient, fitting_BHW = torch.zeros_like(images), None
-        if stage is Stage.WARM_UP:
+        if stage is BatchUse.WARM_UP:
             loss_g, (gradient,) = descended({"description": self._misfit(fake)}, [images])
-        elif stage is Stage.FULL:
+        elif stage is BatchUse.FULL:
             (loss_d, *of_segmenters), losses, fitting_BHW = self._losses(judge, fake)
             of_heads = [loss_d, *of_segmenters]
             of_judge = torch.autograd.grad(of_heads, judge.trained, retain_graph=True)
@@ -129,7 +131,7 @@ class JointCritic:
             class_means_KD[label] = torch.tensor(mean)
         return class_means_KD
 
-    def _misfit(self, fake: Described) -> Tensor:
+    def _misfit(self, fake: DescribedImages) -> Tensor:
         """Returns how far the images' descriptions are from the requested ones."""
         generator, found_BD = self.examples.generator, self.examples.describe.of_floats(fake.images)
         misses_BD = found_BD - generator.part(fake.descriptions_BD, "color", "texture")
@@ -138,7 +140,7 @@ class JointCritic:
         return (torch.stack(errors) + _MISFIT_FLOOR).sqrt().mean()
 
     def _losses(
-        self, judge: Bound, fake: Described
+        self, judge: Bound, fake: DescribedImages
     ) -> tuple[list[Tensor], dict[str, Tensor], Tensor | None]:
         """Returns the discriminator's losses, the decoder's, and any masks that fit the batch."""
         examples, losses = self.examples, {"description": self._misfit(fake)}
@@ -195,7 +197,7 @@ class JointSource:
         self._tensors = [one.requires_grad_() for one in own[: layer.trained]]
         self._site_table = SiteTable(*own[layer.trained :])
         self._descent = Descent(layer.entries[: layer.trained], own[0].device)
-        self._attendance = Attendance(_PATIENCE * self.steps_per_iteration)
+        self._attendance = TrainingSites(_PATIENCE * self.steps_per_iteration)
         self._kept_P = own[0].new_zeros(0)
         """The generator at the time when a worker last fell silent."""
         self._requests: dict[str, Sequence[Tensor]] = {}
@@ -208,22 +210,24 @@ class JointSource:
         self._recorded: dict[str, tuple[Tensor, Tensor]] = {}
         """The batches that were made since the last step, with autograd's record."""
 
-    def generate(self, worker: str) -> tuple[Stage, Described]:
+    def generate(self, worker: str) -> tuple[BatchUse, DescribedImages]:
         """Makes the batch that a worker has last requested."""
         generator, like = self._generator, self._site_table.age
         self._sent_at[worker] = self._descent.steps
         if worker not in self._requests:
             images = like.new_zeros(self.batch, generator.channels, generator.side, generator.side)
             descriptions_BD = like.new_zeros(self.batch, generator.described)
-            return Stage.BLANK, Described(images, descriptions_BD, like.new_zeros(self.batch))
+            return BatchUse.BLANK, DescribedImages(
+                images, descriptions_BD, like.new_zeros(self.batch)
+            )
         noise = normal(self.rng, self.batch, generator.NOISE, like=like)
         self._sent[worker] = noise, *self._requests[worker]
         self._recorded[worker] = self._decoded(*self._sent[worker])
         images = self._recorded[worker][0][:, : generator.channels]
-        return self._stage(), Described(images.detach(), *self._requests[worker])
+        return self._stage(), DescribedImages(images.detach(), *self._requests[worker])
 
-    def _stage(self) -> Stage:
-        return Stage.WARM_UP if self._site_table.iterations() < WARM_UP else Stage.FULL
+    def _stage(self) -> BatchUse:
+        return BatchUse.WARM_UP if self._site_table.iterations() < WARM_UP else BatchUse.FULL
 
     def learn(self, answers: Mapping[str, Answer]) -> None:
         """Takes one step with these workers' answers to their last batches."""

@@ -33,15 +33,15 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.modules.game import Bound
 from p2pgan.gan.modules.layer import ModuleLayer
 from p2pgan.gan.players import Player
-from p2pgan.images.joint.examples import Described
+from p2pgan.images.joint.examples import DescribedImages
 from p2pgan.images.joint.family import JointFamily
 from p2pgan.images.joint.masks import UNSEEN
 from p2pgan.images.joint.md_gan_step import (
     FLOW_POINTS,
     Answer,
+    BatchUse,
     JointCritic,
     JointSource,
-    Stage,
     recording,
 )
 from p2pgan.images.joint.networks import JointGenerator
@@ -110,16 +110,16 @@ class JointPayloads:
         flow = [FLOW_POINTS, FLOW_POINTS * self.described]
         return [self.classes, *self._batch_sizes[1:], *flow, *flow, self.classes * self.described]
 
-    def batch(self, stage: Stage, fake: Described) -> bytes:
+    def batch(self, stage: BatchUse, fake: DescribedImages) -> bytes:
         parts = torch.tensor(stage), fake.labels_B, fake.descriptions_BD
         return b"".join(map(words, parts)) + self.images.batch(fake.images, fake.labels_B)
 
-    def read_batch(self, data: bytes, device: torch.device) -> tuple[Stage, Described]:
+    def read_batch(self, data: bytes, device: torch.device) -> tuple[BatchUse, DescribedImages]:
         """Decodes a batch, and raises `RemoteProtocolError` if a number is out of its range."""
         (stage, labels, descriptions), rest = _split(data, self._batch_sizes, device)
         images = self.images.batch_values(rest, device).view(self.images.shape)
-        fake = Described(images, self._rows(descriptions), _indices(labels, self.classes))
-        return Stage(int(_indices(stage, len(Stage)))), fake
+        fake = DescribedImages(images, self._rows(descriptions), _indices(labels, self.classes))
+        return BatchUse(int(_indices(stage, len(BatchUse)))), fake
 
     def feedback(self, answer: Answer) -> bytes:
         (descriptions, labels), (flow_labels, points, times, velocities) = (

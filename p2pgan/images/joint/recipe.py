@@ -10,7 +10,7 @@ from p2pgan.images.joint.losses import WEIGHTS
 
 
 @dataclass(frozen=True, kw_only=True)
-class Recipe:
+class LossRecipe:
     """How a site weighs the generator's losses, and how it makes up and shows its batches."""
 
     weights: Mapping[str, float]
@@ -28,10 +28,10 @@ class Recipe:
     """Whether the discriminator's heads see each image with its mask."""
 
 
-BASIC: Final = Recipe(weights=WEIGHTS, orientations=(0, 0, *range(8)), unpaired_max=2 / 3)
+BASIC: Final = LossRecipe(weights=WEIGHTS, orientations=(0, 0, *range(8)), unpaired_max=2 / 3)
 """The recipe without masks, and of MD-GAN."""
 
-MASKED: Final = Recipe(
+MASKED: Final = LossRecipe(
     weights={
         **WEIGHTS,
         "fooling": 5.0,
@@ -48,6 +48,6 @@ MASKED: Final = Recipe(
 """The recipe with masks. Without them it gains in short runs, but not in long ones."""
 
 
-def recipe_of(config: RunConfig) -> Recipe:
+def recipe_of(config: RunConfig) -> LossRecipe:
     has_masks = model_kind(config.model).mask_labels
     return MASKED if has_masks and config.algorithm != "md-gan" else BASIC

@@ -58,7 +58,7 @@ class ReplayBatch(NamedTuple):
         return error * len(made) / IMAGES
 
 
-class Attendance:
+class TrainingSites:
     """Tells from the other sites' clocks which of them are still training."""
 
     STATE: ClassVar = {

@@ -26,7 +26,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.devices import to_device
-from p2pgan.images.joint.examples import Examples
+from p2pgan.images.joint.examples import SiteExamples
 from p2pgan.images.joint.networks import JointGenerator
 
 
@@ -40,9 +40,9 @@ class _Waiting(NamedTuple):
 class SmallGroups:
     """Decides what a site trains on. It changes nothing for a site that pools no class."""
 
-    def __init__(self, examples: Examples, slot: int) -> None:
+    def __init__(self, examples: SiteExamples, slot: int) -> None:
         self.whole, self._slot = examples, slot
-        self._admitted: dict[_Waiting, Examples] = {_Waiting(): examples}
+        self._admitted: dict[_Waiting, SiteExamples] = {_Waiting(): examples}
         """The site's images without some classes and mask labels."""
 
     def _kept_M(self, waiting: _Waiting) -> np.ndarray:
@@ -81,7 +81,7 @@ class SmallGroups:
             own_L = own_L.where(own_L < 1, self._label_shares_L(_Waiting((), short)))
         shares_SL[self._slot] = JointGenerator.SHARE * own_L
 
-    def admitted(self, sizes_KS: Tensor, shares_SL: Tensor | None = None) -> Examples | None:
+    def admitted(self, sizes_KS: Tensor, shares_SL: Tensor | None = None) -> SiteExamples | None:
         """Returns the images of the groups of which all sites together have enough, if any."""
         whole, is_offered_K = self.whole, JointGenerator.offered(sizes_KS).sum(1) > 0
         waiting = _Waiting(tuple(label for label in whole.shares if not is_offered_K[label]))
@@ -100,7 +100,7 @@ class SmallGroups:
         more = _Waiting((*waiting.classes, *classes), (*waiting.mask_labels, *labels))
         return self._with_shrunk(more, shares_SL)
 
-    def _without(self, waiting: _Waiting) -> Examples:
+    def _without(self, waiting: _Waiting) -> SiteExamples:
         whole, kept_M = self.whole, self._kept_M(waiting)
         return replace(whole, shard=whole.shard[kept_M], patients=whole.patients[kept_M])
 

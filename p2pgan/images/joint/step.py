@@ -34,7 +34,7 @@ from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
 from p2pgan.images.joint import critic, masks, rates, replay
 from p2pgan.images.joint.descent import Decay, Descent
-from p2pgan.images.joint.examples import Described, Examples
+from p2pgan.images.joint.examples import DescribedImages, SiteExamples
 from p2pgan.images.joint.lanes import Gradients, Lanes, lanes_on
 from p2pgan.images.joint.losses import (
     WEIGHTS,
@@ -49,8 +49,8 @@ from p2pgan.images.joint.momentum import SHARE_MAX, OuterMomentum, paired_share_
 from p2pgan.images.joint.networks import JointGenerator, Weights
 from p2pgan.images.joint.prior.clusters import Clusters
 from p2pgan.images.joint.prior.flow import Flow, normal, prior_loss
-from p2pgan.images.joint.prior.sharing import Sharing
-from p2pgan.images.joint.replay import Attendance, ReplayBatch, Teacher
+from p2pgan.images.joint.prior.sharing import ProfileShare
+from p2pgan.images.joint.replay import ReplayBatch, Teacher, TrainingSites
 from p2pgan.images.joint.site_table import SiteTable, Tenure
 from p2pgan.images.joint.small_groups import SmallGroups
 from p2pgan.images.joint.views import View
@@ -72,7 +72,7 @@ _FLOW_POINTS: Final = 64
 class _Drawn(NamedTuple):
     """The random inputs of one iteration."""
 
-    real: Described
+    real: DescribedImages
     masks_BHW: Tensor | None
     paired: int
     """How many images, from the first, are reconstructed from their own descriptions."""
@@ -84,10 +84,10 @@ class _Drawn(NamedTuple):
     flow: Flow
     replayed: ReplayBatch | None
     is_warming_up: bool
-    glance: critic.Glance | None
+    glance: critic.CriticImages | None
 
 
-def _paired(examples: Examples, batch: int, steps: int) -> int:
+def _paired(examples: SiteExamples, batch: int, steps: int) -> int:
     """Returns how many images of a batch are paired, at a site that has made so many steps.
 
     The decoder remembers the details of a patient whose images it reconstructs often. A small site
@@ -103,7 +103,7 @@ def _varied(
     generator: JointGenerator,
     clusters: Clusters,
     rng: np.random.Generator,
-    real: Described,
+    real: DescribedImages,
     paired: int,
 ) -> tuple[Tensor, Tensor]:
     """Returns the descriptions of a batch for the decoder, and those for the discriminator.
@@ -132,12 +132,12 @@ class _Learner:
         "critic": "critic",
     }
 
-    def __init__(self, examples: Examples, slot: int, descent: Descent, period: int) -> None:
+    def __init__(self, examples: SiteExamples, slot: int, descent: Descent, period: int) -> None:
         self.examples, self.slot, self.descent = examples, slot, descent
         self.period = period
         """The length of the site's current round."""
         self.small = SmallGroups(examples, slot)
-        self.sharing: Sharing | None = None
+        self.sharing: ProfileShare | None = None
         self.taught: Clusters | None = None
         """The Gaussians that the prior learns in the next iterations."""
         self.tenure = Tenure()
@@ -147,7 +147,7 @@ class _Learner:
         self.momentum = OuterMomentum()
         self.kept: list[Tensor] = []
         """The generator at the time when a site last fell silent."""
-        self.attendance = Attendance(max(_PATIENCE_MIN, _PATIENCE_ROUNDS * period))
+        self.attendance = TrainingSites(max(_PATIENCE_MIN, _PATIENCE_ROUNDS * period))
         self.replays: list[ReplayBatch] = []
         self.graphs = Graphs()
         self.began = 0
@@ -159,7 +159,7 @@ class JointTask:
     """Trains the `joint-` models with autograd, one node at a time."""
 
     nodes: Sequence[str]
-    examples: Sequence[Examples]
+    examples: Sequence[SiteExamples]
     generator: JointGenerator
     """The generator's layout and arithmetic. Its own weights are not used."""
     entries: Sequence[Entry]
@@ -341,7 +341,7 @@ class JointTask:
         """Returns the Gaussians to teach next. A round begins with the site's contribution."""
         examples = learner.examples
         if learner.sharing is None or learner.sharing.own is not examples.profile:
-            learner.sharing = Sharing(examples.profile, learner.slot, examples.frames)
+            learner.sharing = ProfileShare(examples.profile, learner.slot, examples.frames)
         if not self._played(learner):
             learner.sharing.contribute(shared_V)
         profile = learner.sharing.combined(shared_V)
@@ -465,7 +465,7 @@ class JointTask:
         return Gradients(loss_d.detach(), of_judge, loss_g, of_generator, sighting)
 
     def _made(
-        self, examples: Examples, weights: Weights, drawn: _Drawn
+        self, examples: SiteExamples, weights: Weights, drawn: _Drawn
     ) -> tuple[Tensor, dict[str, Tensor]]:
         """Returns the batch's images with the logits of any masks, and the decoder's losses."""
         inputs: Sequence[Tensor] = drawn.noise_BZ, drawn.asked_BD, drawn.real.labels_B
@@ -498,8 +498,8 @@ def judged(
     generator: JointGenerator,
     judge: Bound,
     loss: Loss,
-    real: tuple[Described, Sequence[Tensor]],
-    fake: tuple[Described, Sequence[Tensor]],
+    real: tuple[DescribedImages, Sequence[Tensor]],
+    fake: tuple[DescribedImages, Sequence[Tensor]],
 ) -> tuple[Tensor, Tensor]:
     """Returns the heads' loss and the generator's, for two batches with their features.
 

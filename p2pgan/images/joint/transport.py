@@ -39,7 +39,7 @@ _PRIOR_IMAGES: Final = 4
 """A running mean begins as if so many images had shown no gap."""
 
 
-class Moments:
+class TokenMoments:
     """Sums the tokens of real images by class and place, and their products."""
 
     def __init__(self, classes: int) -> None:
@@ -53,7 +53,7 @@ class Moments:
         self.products_MM = self.products_MM + len(tokens_BTM) * _mean_product(tokens_BTM)
 
 
-class Transport:
+class GaussianTransport:
     """Holds the real Gaussians, and how far those of the generated images are from them.
 
     Tokens are half whitened. In full, directions in which real images hardly vary would prevail.
@@ -78,7 +78,7 @@ class Transport:
         self._map_MM = torch.empty(0)
         """Carries a generated token's offset from its mean to a real one's."""
 
-    def aim(self, real: Moments, *, is_new: bool) -> None:
+    def aim(self, real: TokenMoments, *, is_new: bool) -> None:
         """Takes the real Gaussians. If it `is_new`, the generated ones begin equal to them."""
         shares_K = real.counts_K / real.counts_K.sum()
         means_KTM = real.sums_KTM / real.counts_K[:, None, None]
@@ -136,7 +136,7 @@ class Transport:
         return tokens_BTM - (self._means_KM + self._gaps_KM)[classes_B, None]
 
 
-def refresh(transports: Sequence[Transport]) -> None:
+def refresh(transports: Sequence[GaussianTransport]) -> None:
     """Computes the transports' maps again, from their running covariances."""
     roots_NMM = torch.stack([one._root_MM for one in transports])
     made_NMM = torch.stack([one._covariance_MM + one._ridge_MM for one in transports])

@@ -138,7 +138,7 @@ def forget_withdrawn(folder: Path, files: Mapping[tuple[str, ...], tuple[int, in
             path.unlink(missing_ok=True)
 
 
-class _Source(msgspec.Struct):
+class _CachedFolder(msgspec.Struct):
     """Where the images of a cache folder come from."""
 
     path: bytes
@@ -148,7 +148,7 @@ class _Source(msgspec.Struct):
     """The names of their files, by folder."""
 
     @classmethod
-    def of(cls, path: Path, files: Iterable[tuple[str, ...]]) -> _Source:
+    def of(cls, path: Path, files: Iterable[tuple[str, ...]]) -> _CachedFolder:
         names = defaultdict(list)
         if (archive := archive_of(path)) is None:
             for inside in files:
@@ -159,7 +159,7 @@ class _Source(msgspec.Struct):
     def is_whole(self) -> bool:
         """Returns whether all of its files are still there."""
         with suppress(OSError):
-            return _Source.of(Path(os.fsdecode(self.path)), ()).stamp == self.stamp and all(
+            return _CachedFolder.of(Path(os.fsdecode(self.path)), ()).stamp == self.stamp and all(
                 {*names} <= {*os.listdir(os.path.join(self.path, folder))}
                 for folder, names in self.files.items()
             )
@@ -169,7 +169,7 @@ class _Source(msgspec.Struct):
 def note_source(folder: Path, path: Path, files: Iterable[tuple[str, ...]]) -> None:
     """Notes in a cache folder which `files` at `path` it holds images or facts of."""
     with suppress(OSError, DataError):
-        save(folder / _SOURCE, _Source.of(path, files))
+        save(folder / _SOURCE, _CachedFolder.of(path, files))
 
 
 def forget_deleted(store: Path) -> None:
@@ -178,7 +178,7 @@ def forget_deleted(store: Path) -> None:
     The record of the test split stays while the place exists, so that no test image is trained on.
     """
     for folder in store.glob("[0-9a-f]" * _NAME_CHARS):
-        source = load(folder / _SOURCE, _Source)
+        source = load(folder / _SOURCE, _CachedFolder)
         place = source and Path(os.fsdecode(source.path))
         if place and not (os.path.exists(place) or archive_of(place)):
             shutil.rmtree(folder, ignore_errors=True)

@@ -19,7 +19,7 @@ from p2pgan.data.archive import HEAD_BYTES, refuse_pointer
 from p2pgan.errors import DataError
 from p2pgan.images.reading import dicom, nifti, tiff
 from p2pgan.images.reading.levels import (
-    Frame,
+    DeepFrame,
     deep_color_frames,
     has_deep_color,
     measured_frame,
@@ -66,7 +66,7 @@ _DEEP_STARTS: Final = (b"\x89P", b"P6", b"II", b"MM")
 _FILTER: Final = Image.Resampling.LANCZOS
 
 
-class Placement(NamedTuple):
+class Fit(NamedTuple):
     """How an image was fitted to the model's shape."""
 
     kept: tuple[float, float] = (1, 1)
@@ -80,7 +80,7 @@ class Geometry(NamedTuple):
 
     sides: tuple[int, ...] = ()
     """The height and width of the upright image."""
-    placement: Placement = Placement()
+    placement: Fit = Fit()
     orientation: int = 1
     region: tuple[slice, ...] = ()
     """The part that a scan was cropped to first."""
@@ -99,7 +99,7 @@ class Page:
     geometry: Geometry = Geometry()  # noqa: RUF009 - immutable
 
 
-def scans_of(rules: Rules, path: Path, file: IO[bytes]) -> Iterator[Frame] | None:
+def scans_of(rules: Rules, path: Path, file: IO[bytes]) -> Iterator[DeepFrame] | None:
     """Returns the frames of a DICOM, NIfTI, scientific TIFF or 16-bit color file, or `None`."""
     file.seek(0)
     if path.name.lower().endswith(nifti.SUFFIXES):
@@ -113,7 +113,7 @@ def scans_of(rules: Rules, path: Path, file: IO[bytes]) -> Iterator[Frame] | Non
     return _deep_color(rules, file) if head[:2] in _DEEP_STARTS else None
 
 
-def _deep_color(rules: Rules, file: IO[bytes]) -> Iterator[Frame] | None:
+def _deep_color(rules: Rules, file: IO[bytes]) -> Iterator[DeepFrame] | None:
     file.seek(0)
     with Image.open(file) as opened:
         pages = {frame.tell(): has_deep_color(frame) for frame in frames_of(opened)}
@@ -156,7 +156,7 @@ def _is_transparency(pixels_HW4: ImagesU8) -> bool:
 
 def resized_image(
     rules: Rules, image: Image.Image, size: tuple[int, int], aspect: float
-) -> tuple[npt.NDArray[Any], tuple[str, ...], Placement]:
+) -> tuple[npt.NDArray[Any], tuple[str, ...], Fit]:
     """Fits an image to the run's proportions and squeezes it to `size`; also returns notes.
 
     The image is first stretched if `aspect`, a pixel's height over its width, is not 1. The notes
@@ -174,14 +174,14 @@ def resized_image(
         cropped = ImageOps.fit(image, (width, height), _FILTER).resize(size, _FILTER)
         wider = image.width * height / (image.height * width)
         notes += ("cropped",) if share < _CROP_KEEPS else ()
-        return np.asarray(cropped), notes, Placement(kept=(min(1, 1 / wider), min(1, wider)))
+        return np.asarray(cropped), notes, Fit(kept=(min(1, 1 / wider), min(1, wider)))
     if rules.fit == "stretch" or share >= _STRETCH_KEEPS:
-        return np.asarray(image.resize(size, _FILTER)), notes, Placement()
+        return np.asarray(image.resize(size, _FILTER)), notes, Fit()
     inner = max(1, round(size[0] * min(1, ratio))), max(1, round(size[1] / max(1, ratio)))
     shrunk = image.resize(inner, _FILTER)
     if rules.fit == "auto" and not _has_black_edges(shrunk, is_wide=ratio > 1):
         notes += ("much distorted" if share < _CROP_KEEPS else "distorted",)
-        return np.asarray(image.resize(size, _FILTER)), notes, Placement()
+        return np.asarray(image.resize(size, _FILTER)), notes, Fit()
     if rules.fit == "auto":
         notes += ("extended",)
     else:
@@ -189,7 +189,7 @@ def resized_image(
     corner = (size[0] - inner[0]) // 2, (size[1] - inner[1]) // 2
     padded = Image.new(image.mode, size)
     padded.paste(shrunk, corner)
-    return np.asarray(padded), notes, Placement(inner=(*corner, *inner))
+    return np.asarray(padded), notes, Fit(inner=(*corner, *inner))
 
 
 def _has_black_edges(image: Image.Image, *, is_wide: bool) -> bool:
@@ -224,7 +224,7 @@ def pixel_aspect(frame: Image.Image) -> float:
     return 1.0
 
 
-def deep_frame(rules: Rules, frame: Image.Image) -> Frame:
+def deep_frame(rules: Rules, frame: Image.Image) -> DeepFrame:
     """Returns a gray image of more than 8 bits in 8 bits, by the run's window."""
     no_data = no_data_of(getattr(frame, "tag_v2", {}))
     return measured_frame(rules, np.asarray(frame), no_data, is_negative=_is_negative(frame))

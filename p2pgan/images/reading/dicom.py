@@ -23,7 +23,7 @@ import numpy as np
 from p2pgan.config.image_form import PLANES, Levels, Window, window_of
 from p2pgan.images.reading import levels as _levels
 from p2pgan.images.reading.levels import (
-    Frame,
+    DeepFrame,
     Values,
     leveled_frame,
     measured_frame,
@@ -134,7 +134,7 @@ def without_warnings() -> Iterator[None]:
         yield
 
 
-def frames(rules: Rules, file: IO[bytes]) -> Iterator[Frame]:
+def frames(rules: Rules, file: IO[bytes]) -> Iterator[DeepFrame]:
     """Yields the images of a file, one at a time.
 
     Raises:
@@ -241,7 +241,7 @@ def _declared_boxes(tags: Dataset) -> list[list[int]]:
     return [[one.get(end) for end in _REGION] for one in images]
 
 
-def _slice_notes(tags: Dataset, number: int, frame: Frame) -> list[str]:
+def _slice_notes(tags: Dataset, number: int, frame: DeepFrame) -> list[str]:
     """Returns the plane of a tomographic slice, and `blank` if it shows nothing."""
     if tags.get("Modality") not in _SLICED:
         return []
@@ -310,20 +310,20 @@ def _stored(tags: Dataset) -> Iterator[Values]:
         yield pixel_array(tags, index=number)
 
 
-def _frames(rules: Rules, tags: Dataset) -> Iterator[Frame]:
+def _frames(rules: Rules, tags: Dataset) -> Iterator[DeepFrame]:
     from pydicom.pixels import apply_color_lut
 
     is_negative = tags.PhotometricInterpretation == "MONOCHROME1"
     for number, stored in enumerate(_stored(tags)):
         if tags.PhotometricInterpretation == "PALETTE COLOR":
             colours = apply_color_lut(stored, tags)
-            yield Frame(rounded_to_bytes(colours / (255 if colours.max() <= 255 else 65_535)))
+            yield DeepFrame(rounded_to_bytes(colours / (255 if colours.max() <= 255 else 65_535)))
             continue
         if stored.ndim == 3 and tags.BitsStored > 8:
             yield measured_frame(rules, stored)
             continue
         if stored.ndim == 3:
-            yield Frame(rounded_to_bytes(stored / (2**tags.BitsStored - 1)))
+            yield DeepFrame(rounded_to_bytes(stored / (2**tags.BitsStored - 1)))
             continue
         values = _rescaled(stored, tags, number)
         if stored.dtype != np.uint8 or values is not stored:
@@ -332,10 +332,12 @@ def _frames(rules: Rules, tags: Dataset) -> Iterator[Frame]:
         shown = _windowed(values, _of_frame(tags, number, "FrameVOILUTSequence"))
         if shown is None:
             shown = stored / (2**tags.BitsStored - 1)
-        yield Frame(rounded_to_bytes(1 - shown if is_negative else shown))
+        yield DeepFrame(rounded_to_bytes(1 - shown if is_negative else shown))
 
 
-def _deep_frame(rules: Rules, stored: Values, values: Values, tags: Dataset, number: int) -> Frame:
+def _deep_frame(
+    rules: Rules, stored: Values, values: Values, tags: Dataset, number: int
+) -> DeepFrame:
     """Returns a gray frame of more than 8 bits; `values` are its pixels in physical units.
 
     Hounsfield units mean the same in every file, so CT takes the data set's window. Other

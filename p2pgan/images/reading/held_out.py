@@ -133,7 +133,7 @@ def _draw(name: bytes) -> float:
     return int.from_bytes(hashlib.sha256(name).digest()[:6]) / 2**48
 
 
-class _Parts(msgspec.Struct):
+class _SavedSplit(msgspec.Struct):
     """The train/test split saved when the images were last read, as lists of image keys."""
 
     together: str
@@ -212,7 +212,7 @@ def _by_content(
     known = {} if ledger is None else _known(ledger, wanted, say)
     is_test = _spared(found, groups, chosen_for_tests(origins, wanted.test_share, known))
     if ledger is not None:
-        parts = _Parts(wanted.together, [], [], wanted.test_share)
+        parts = _SavedSplit(wanted.together, [], [], wanted.test_share)
         for key, each in zip(found.keys, is_test.tolist(), strict=True):
             (parts.tests if each else parts.training).append(key)
         try:
@@ -236,7 +236,7 @@ def _known(ledger: Path, wanted: ImageSpec, say: Say) -> dict[bytes, bool]:
 
     The map is empty if the file is missing or damaged, or was written with other split settings.
     """
-    if parts := load(ledger, _Parts):
+    if parts := load(ledger, _SavedSplit):
         if (parts.together, parts.test_share) == (wanted.together, wanted.test_share):
             return dict.fromkeys(parts.training, False) | dict.fromkeys(parts.tests, True)
         say("test images are chosen anew: `site` had other settings at the last start")

@@ -16,7 +16,7 @@ from p2pgan.images.reading.headers import LABEL, column_key, is_of_a_patient, pa
 from p2pgan.images.reading.layout import folder_classes
 from p2pgan.images.reading.rules import ChoiceError, Rules
 from p2pgan.images.reading.side_files import Mention, SideFile, mentions
-from p2pgan.images.reading.tables import Inside, Table, TableReader, UnrelatedError
+from p2pgan.images.reading.tables import Inside, LabelTable, TableReader, UnrelatedError
 from p2pgan.images.reading.tree import (
     NAMED_TABLE_BYTES_MAX,
     ImageEntry,
@@ -54,13 +54,13 @@ class _Known:
     """The top folders of the training images, if there are several."""
     columns: Collection[str] = ()
     """The headers of all tables."""
-    source: Table | None = None
+    source: LabelTable | None = None
     """The first table that gave classes."""
     disputed: ImageEntry | None = None
     """An image to which two tables give different classes."""
     has_test_folder: bool = False
     """Whether `site.split` names a folder."""
-    patients: list[tuple[Table, str]] = field(default_factory=list)
+    patients: list[tuple[LabelTable, str]] = field(default_factory=list)
     """The tables that gave patients, each with the header of that column."""
 
     def is_elsewhere(self, column: str | None, header: Header) -> bool:
@@ -77,7 +77,7 @@ def with_tables(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Ima
     Raises:
         DataError: if a table cannot be read, names no image, or is ambiguous.
     """
-    rules, reader, declared = tree.rules, TableReader(tree), list[Table]()
+    rules, reader, declared = tree.rules, TableReader(tree), list[LabelTable]()
     with tree.rules.unless_unused(notes):  # the other tables may still mark test images
         if given := None if rules.labels is None else _given(tree.root, rules.labels):
             own = mentions([SideFile(given[0], lambda most: given[1][:most])], ())
@@ -117,7 +117,7 @@ def with_tables(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Ima
 
 
 def _unapplied(
-    tree: ImageTree, tables: Sequence[Table], files: _Entries, known: _Known
+    tree: ImageTree, tables: Sequence[LabelTable], files: _Entries, known: _Known
 ) -> Iterator[Mention]:
     """Yields what names patients, or may, and could be about images that have not got theirs."""
     named = (table.named for table, column in known.patients if not is_of_a_patient(column))
@@ -143,7 +143,7 @@ def _unapplied(
 
 def _declared(
     tree: ImageTree, reader: TableReader, given: tuple[Inside, bytes] | None, notes: list[str]
-) -> Iterator[Table]:
+) -> Iterator[LabelTable]:
     """Yields the table that `site.labels` names, or else those with names like `labels.csv`."""
     rules = tree.rules
     for inside, content in [given] if given else tree.tables:
@@ -178,7 +178,7 @@ def _given(root: Path, name: str) -> tuple[Inside, bytes]:
 
 def _found(
     tree: ImageTree, reader: TableReader, taken: set[Inside], notes: list[str]
-) -> Iterator[Table]:
+) -> Iterator[LabelTable]:
     """Yields the tables that name the images, other than those at the paths `taken`."""
     rules = tree.rules
     for inside, content in (*tree.other_tables, *(tree.tables if rules.labels else ())):
@@ -192,13 +192,13 @@ def _found(
             notes.append(f"warning: the table is ignored: {error}")
 
 
-def _continues(given: Table, other: Table) -> bool:
+def _continues(given: LabelTable, other: LabelTable) -> bool:
     """Returns whether a table is like the given one, but for the images of another split."""
     is_named = other.name == given.name or side_of(other.name) is not None
     return is_named and other.header == given.header and given.named.isdisjoint(other.named)
 
 
-def _mark_by_lists(files: _Entries, tables: Sequence[Table], notes: list[str]) -> set[Inside]:
+def _mark_by_lists(files: _Entries, tables: Sequence[LabelTable], notes: list[str]) -> set[Inside]:
     """Marks the images that tables such as `test.txt` list, and returns the paths of those."""
     sides = [(table, side_of(table.name)) for table in tables]
     has_both = {side for _, side in sides} >= {False, True}
@@ -236,7 +236,7 @@ def _mark_by_lists(files: _Entries, tables: Sequence[Table], notes: list[str]) -
     return {*used}
 
 
-def _check_named(tests: Table) -> None:
+def _check_named(tests: LabelTable) -> None:
     """Raises `ChoiceError` if a row of a list of test images may also mean a training image."""
     for row, files in enumerate(tests.images):
         if len(files) > 1 and not all(file.is_test for file in files):
@@ -245,7 +245,7 @@ def _check_named(tests: Table) -> None:
             raise ChoiceError(**fields)
 
 
-def _ambiguous(table: Table, row: int) -> dict[str, str]:
+def _ambiguous(table: LabelTable, row: int) -> dict[str, str]:
     """Returns the fields of the error for a row that matches several images."""
     some = names_text((file.path for file in table.images[row]), 3)
     return {
@@ -255,14 +255,14 @@ def _ambiguous(table: Table, row: int) -> dict[str, str]:
     }
 
 
-def _ordered(tables: Sequence[Table], training: set[Inside]) -> list[Table]:
+def _ordered(tables: Sequence[LabelTable], training: set[Inside]) -> list[LabelTable]:
     """Joins tables with equal headers, and puts those first that most surely give the classes."""
-    joined: dict[tuple[object, ...], Table] = {}
+    joined: dict[tuple[object, ...], LabelTable] = {}
     for table in tables:
         key = (table.is_found, table.place, *table.header)
         joined[key] = joined[key] + table if key in joined else table
 
-    def rank(table: Table) -> tuple[bool, ...]:
+    def rank(table: LabelTable) -> tuple[bool, ...]:
         has_header = any(LABEL.fullmatch(column_key(name)) for name in table.header)
         is_certain = has_header or _columns.one_hot(_flags(table.others, table), table.columns)
         is_of_tests = table.named.isdisjoint(training)
@@ -271,7 +271,7 @@ def _ordered(tables: Sequence[Table], training: set[Inside]) -> list[Table]:
     return sorted(joined.values(), key=rank) if len(joined) > 1 else [*joined.values()]
 
 
-def _is_partial(table: Table, training: set[Inside]) -> bool:
+def _is_partial(table: LabelTable, training: set[Inside]) -> bool:
     """Returns whether a table that no setting asks for describes under half the training images."""
     given = (table.rules.label_column, table.rules.patient_column)
     is_asked = {column_key(name) for name in given if name} & {*map(column_key, table.header)}
@@ -279,7 +279,7 @@ def _is_partial(table: Table, training: set[Inside]) -> bool:
 
 
 def _applied(
-    table: Table, files: _Entries, known: _Known, training: set[Inside], notes: list[str]
+    table: LabelTable, files: _Entries, known: _Known, training: set[Inside], notes: list[str]
 ) -> bool:
     """Adds what a table says to `files`, and returns whether it says anything."""
     try:
@@ -319,7 +319,7 @@ def _applied(
     return True
 
 
-def _check_split(table: Table, roles: _Roles, training: Sequence[ImageEntry]) -> None:
+def _check_split(table: LabelTable, roles: _Roles, training: Sequence[ImageEntry]) -> None:
     """Objects if a table gives to `training` images that a folder or another table holds out."""
     tests = [file for file in training if file.is_test]
     if tests and roles.split is not None and table.rules.split == "auto":
@@ -333,7 +333,7 @@ def _check_split(table: Table, roles: _Roles, training: Sequence[ImageEntry]) ->
         table.rules.ask(error)
 
 
-def _split(table: Table, known: _Known, notes: list[str]) -> tuple[int | None, bool]:
+def _split(table: LabelTable, known: _Known, notes: list[str]) -> tuple[int | None, bool]:
     """Returns the column of a table that gives a split, and whether the run follows it."""
     split = table.rules.split
     is_used = not (known.has_test_folder or known.is_elsewhere(split, table.others))
@@ -347,7 +347,7 @@ def _patient_of(*entries: ImageEntry) -> str:
     return min(ids, key=lambda one: one.startswith(_columns.OF_A_PATIENT), default="")
 
 
-def _partial_roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
+def _partial_roles(table: LabelTable, known: _Known, notes: list[str]) -> _Roles:
     """Takes no classes from a table of a few images, since they would cost the others."""
     split, is_used = _split(table, known, notes)
     kind = patient_header(table.others.values())
@@ -360,7 +360,7 @@ def _partial_roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
     return _Roles(None, patient, split if is_used else None)
 
 
-def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
+def _roles(table: LabelTable, known: _Known, notes: list[str]) -> _Roles:
     """Chooses the columns of a table. One that it derives from several is appended to the table."""
     rules, others, patient = table.rules, table.others, None
     split, has_split = _split(table, known, notes)
@@ -380,7 +380,7 @@ def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
     return roles
 
 
-def _filling(table: Table, others: Header, known: _Known) -> int | None:
+def _filling(table: LabelTable, others: Header, known: _Known) -> int | None:
     """Returns the column that puts test images into the class folders of the training images."""
     images = [files[0] for files in table.images if len(files) == 1]
     is_free = table.is_found or all(file.is_test for file in images)
@@ -392,7 +392,7 @@ def _filling(table: Table, others: Header, known: _Known) -> int | None:
 
 
 def _label(
-    table: Table, others: Header, patient: int | None, known: _Known, notes: list[str]
+    table: LabelTable, others: Header, patient: int | None, known: _Known, notes: list[str]
 ) -> int | None:
     """Returns the column of classes, by its header or else by its values."""
     rules, columns, at = table.rules, table.columns, table.at
@@ -435,7 +435,7 @@ def _label(
     return label
 
 
-def _tell_unused(table: Table, places: Sequence[int], notes: list[str]) -> None:
+def _tell_unused(table: LabelTable, places: Sequence[int], notes: list[str]) -> None:
     """Warns of a column that may hold classes, if it groups the images unlike their folders."""
     rows = [(row, files[0].others[:1]) for row, files in enumerate(table.images) if files]
     for n in places:
@@ -450,12 +450,12 @@ def _tell_unused(table: Table, places: Sequence[int], notes: list[str]) -> None:
             return
 
 
-def _flags(header: Header, table: Table) -> Header:
+def _flags(header: Header, table: LabelTable) -> Header:
     """Returns the columns that hold only 0 and 1."""
     return {n: header[n] for n in header if _columns.values_of(table.columns[n]) <= {"0", "1"}}
 
 
-def _of_flags(table: Table, header: Header) -> int | None:
+def _of_flags(table: LabelTable, header: Header) -> int | None:
     """Appends the classes of one-hot columns to a table, and returns the index of that column."""
     if not (classes := _columns.one_hot(header, table.columns)):
         return None
@@ -464,7 +464,7 @@ def _of_flags(table: Table, header: Header) -> int | None:
     return len(table.columns) - 1
 
 
-def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
+def _listed(table: LabelTable, roles: _Roles, notes: list[str]) -> _Entries:
     """Returns the images that a table lists, with its class, patient and split for each."""
     (label, patient, split, _), columns = roles, table.columns
     entries: _Entries = {}

@@ -43,7 +43,7 @@ def are_few(count: int, total: int) -> bool:
     return count <= max(_STRAY_SHARE * total, min(3, total / 5))
 
 
-class Place(NamedTuple):
+class FolderRole(NamedTuple):
     """What the path of a folder says about its images."""
 
     is_test: bool | None = None
@@ -75,7 +75,7 @@ class _Folder:
 
 def places_of(
     rules: Rules, counts: Mapping[Folders, int], classes: Collection[str], root: Path
-) -> dict[Folders, Place]:
+) -> dict[Folders, FolderRole]:
     """Returns the place of each folder in `counts`, which has the numbers of images by folder.
 
     `classes` are the run's class names, if it sets any, and `root` is for errors.
@@ -90,7 +90,7 @@ def places_of(
             folder.total += count
             folder = folder.below.setdefault(name, _Folder(path[:depth]))
         folder.own, folder.total = count, folder.total + count
-    return dict(_Search(rules, classes, root).places(top, Place()))
+    return dict(_Search(rules, classes, root).places(top, FolderRole()))
 
 
 @dataclass
@@ -101,7 +101,7 @@ class _Search:
     classes: Collection[str]
     root: Path
 
-    def places(self, folder: _Folder, place: Place) -> Iterator[tuple[Folders, Place]]:
+    def places(self, folder: _Folder, place: FolderRole) -> Iterator[tuple[Folders, FolderRole]]:
         """Yields the place of the images in `folder` and below, given what its path says."""
         splits = {} if place.is_stray else self._splits(folder, place)
         has_training = any(side_of(name) is False for name in splits)
@@ -115,14 +115,14 @@ class _Search:
         for name, below in folder.below.items():
             if name in splits:
                 side, kept = splits[name]
-                inner = Place(place.is_test or side, place.others + kept)
+                inner = FolderRole(place.is_test or side, place.others + kept)
             elif has_training or (is_alone and is_filler(name) and plain(name) not in self.classes):
                 inner = outside
             else:
                 inner = outside._replace(others=(*place.others, name))
             yield from self.places(below, inner)
 
-    def _splits(self, folder: _Folder, place: Place) -> _Splits:
+    def _splits(self, folder: _Folder, place: FolderRole) -> _Splits:
         """Returns the subfolders that are splits, with the side and the class that each names."""
         is_test = place.is_test
         has_class = any(plain(name) in self.classes for name in place.others)
@@ -311,7 +311,7 @@ def _marks_of_names(files: Sequence[ImageEntry]) -> list[bool | None]:
 def _private_marks(
     tree: ImageTree,
     marks: Sequence[bool | None],
-    places: Mapping[Folders, Place],
+    places: Mapping[Folders, FolderRole],
     classes: Collection[str],
 ) -> list[bool | None]:
     """Returns the side that each image's own folders name, so that no file moves the others.
@@ -345,11 +345,11 @@ def _private_marks(
 
 
 def _unwrapped(
-    places: Mapping[Folders, Place],
+    places: Mapping[Folders, FolderRole],
     counts: Mapping[Folders, int],
     classes: Collection[str],
     notes: list[str],
-) -> dict[Folders, Place]:
+) -> dict[Folders, FolderRole]:
     """Drops the folders that enclose all classes, and marks the few images beside them."""
     places, wrappers = dict(places), []
     parents = {path[:depth] for path in places for depth in range(len(path))}
@@ -371,7 +371,7 @@ def _unwrapped(
 
 
 def _strays(
-    places: Mapping[Folders, Place],
+    places: Mapping[Folders, FolderRole],
     counts: Mapping[Folders, int],
     parents: Collection[Folders],
     classes: Collection[str],
@@ -394,7 +394,7 @@ def _strays(
     return loose_ones if are_few(sum(counts[path] for path in loose_ones), total) else []
 
 
-def _wrapper(places: Sequence[Place], classes: Collection[str]) -> str:
+def _wrapper(places: Sequence[FolderRole], classes: Collection[str]) -> str:
     """Returns the one folder that holds all training images, unless it is their class."""
     training = [place.others for place in places if not place.is_test]
     training = training or [place.others for place in places]

@@ -287,7 +287,7 @@ _GEO_TAGS: Final = (33550, 33922, 34264, 34735)
 
 
 @dataclass(frozen=True, eq=False)
-class Frame:
+class DeepFrame:
     """One 2D image (a frame or slice) of a scan, or a page of more than 8 bits."""
 
     values: Values
@@ -314,11 +314,11 @@ def leveled_frame(
     *,
     is_negative: bool = False,
     notes: tuple[str, ...] = (),
-) -> Frame:
+) -> DeepFrame:
     """Returns an image of more than 8 bits as a display-ready frame."""
     gray, more = shown(rules, values, levels)
     levels = levels._replace(is_negative=is_negative)
-    return Frame(255 - gray if is_negative else gray, notes=notes + more, levels=levels)
+    return DeepFrame(255 - gray if is_negative else gray, notes=notes + more, levels=levels)
 
 
 def no_data_of(tags: Mapping[int, Any]) -> float | None:
@@ -335,14 +335,14 @@ def measured_frame(
     *,
     is_negative: bool = False,
     notes: tuple[str, ...] = (),
-) -> Frame:
+) -> DeepFrame:
     """Returns `leveled_frame` by an image's own measure. Pixels of `no_data` become black."""
     if no_data is None:
         return leveled_frame(rules, values, measured(values), is_negative=is_negative, notes=notes)
     with np.errstate(over="ignore"):  # the tag gives the lowest float in rounded digits
         is_empty = np.isnan(values) | np.isclose(values, no_data, rtol=1e-6, atol=0)
     if is_empty.all():
-        return Frame(np.zeros(values.shape, np.uint8), notes=(*notes, "blank"))
+        return DeepFrame(np.zeros(values.shape, np.uint8), notes=(*notes, "blank"))
     levels = measured(values[~is_empty])
     kind = "floats" if values.dtype.kind == "f" else "integers"  # a map is no CT scan
     levels, filled = Levels(kind, levels.low, levels.high), np.where(is_empty, 0, values)
@@ -383,7 +383,7 @@ def has_deep_color(opened: Image.Image) -> bool:
 
 def deep_color_frames(
     rules: Rules, file: IO[bytes], pages: list[int], aspect: float
-) -> Iterator[Frame]:
+) -> Iterator[DeepFrame]:
     """Yields these pages of a file that `has_deep_color`, in 8 bits by the run's window."""
     for page in pages:
         upper, lower = (_bytes_of(file, page, is_lower=is_lower) for is_lower in (False, True))

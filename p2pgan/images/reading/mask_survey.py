@@ -62,7 +62,7 @@ _OBJECTS_MIN: Final = 6
 _THREADS: Final = 4
 
 
-class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class _MaskFacts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """What one mask holds."""
 
     sizes: dict[int, int]
@@ -78,7 +78,7 @@ class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The values of its flat regions, each with its number of pixels."""
     is_packed: bool = False
 
-    def without(self, others: Collection[int], meant: Collection[int]) -> _Facts:
+    def without(self, others: Collection[int], meant: Collection[int]) -> _MaskFacts:
         """Returns the facts about its labels, which are `meant` if any are, and not `others`.
 
         Here 0 counts as a value too, unless it is one of the `others`.
@@ -94,7 +94,7 @@ class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return msgspec.structs.replace(self, sizes=sizes, count=count, highest=highest)
 
 
-_Known = dict[str, tuple[tuple[int, int, int], tuple[_Facts, ...]]]
+_Known = dict[str, tuple[tuple[int, int, int], tuple[_MaskFacts, ...]]]
 
 
 @dataclass(frozen=True)
@@ -145,10 +145,10 @@ def of_files(tree: ImageTree, kept: Path | None) -> MaskSurvey:
     return _survey(tree.rules, facts, _label_names(tree), str(tree.root))
 
 
-def _of_new_files(tree: ImageTree, files: Sequence[ImageEntry]) -> list[tuple[_Facts, ...]]:
+def _of_new_files(tree: ImageTree, files: Sequence[ImageEntry]) -> list[tuple[_MaskFacts, ...]]:
     with files_in(tree.root) as source, ThreadPoolExecutor(_THREADS) as pool:
 
-        def facts(file: ImageEntry) -> tuple[_Facts, ...]:
+        def facts(file: ImageEntry) -> tuple[_MaskFacts, ...]:
             with reading(path := tree.root.joinpath(*file.inside)):
                 planes = planes_of(tree.rules, path, source.read(path))
                 return tuple(_facts(plane, is_exact=is_volume(path)) for plane in planes)
@@ -156,13 +156,13 @@ def _of_new_files(tree: ImageTree, files: Sequence[ImageEntry]) -> list[tuple[_F
         return [*with_progress(pool.map(facts, files), len(files), "surveyed the masks of")]
 
 
-def _facts(plane: Plane, *, is_exact: bool = False) -> _Facts:
+def _facts(plane: Plane, *, is_exact: bool = False) -> _MaskFacts:
     distinct, counts = np.unique(plane.values_HW, return_counts=True)
     kept = _KEPT + int(distinct[0] == 0)
     sizes = dict(zip(distinct[:kept].tolist(), counts[:kept].tolist(), strict=True))
     palette = tuple(plane.palette.items())[:_KEPT]
     count, highest = int(np.count_nonzero(distinct)), int(distinct[-1])
-    facts = _Facts(sizes, count, highest, palette, plane.is_lossy, is_packed=plane.is_packed)
+    facts = _MaskFacts(sizes, count, highest, palette, plane.is_lossy, is_packed=plane.is_packed)
     has_bytes = not ((distinct > WHITE) & (distinct < COLOR)).any()
     may_blend = len(distinct) > 2 and distinct[-1] >= APART and has_bytes and not is_exact
     if plane.palette or min(plane.values_HW.shape) < 3 or not (plane.is_lossy or may_blend):
@@ -226,12 +226,14 @@ def _rounded(value: int) -> int:
     return int(packed(color))
 
 
-def _survey(rules: Rules, facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurvey:
+def _survey(
+    rules: Rules, facts: Sequence[_MaskFacts], names: dict[int, str], at: str
+) -> MaskSurvey:
     varied = [one for one in facts if one.count > 1 and not one.is_lossy]
     blended = [one for one in varied if one.blends]
     has_blends = len({value for one in blended for value in one.blends}) >= _BLENDS_MIN
     is_blended = has_blends and 2 * len(blended) >= len(varied)
-    soft, exact = list[_Facts](), list[_Facts]()
+    soft, exact = list[_MaskFacts](), list[_MaskFacts]()
     for one in facts:
         (soft if one.is_lossy or (is_blended and one.count > 1) else exact).append(one)
     solids = _solids(soft, at)
@@ -268,7 +270,7 @@ def _survey(rules: Rules, facts: Sequence[_Facts], names: dict[int, str], at: st
     return MaskSurvey(frozenset(found | absent), is_blended, solids, may_count, meant, strays)
 
 
-def _absent(rules: Rules, exact: Sequence[_Facts]) -> set[str]:
+def _absent(rules: Rules, exact: Sequence[_MaskFacts]) -> set[str]:
     """Returns the marks of the values that the settings name in vain, as far as that is known.
 
     Labels count only with `rest`, since a mistyped one otherwise leaves a value that is refused.
@@ -283,14 +285,14 @@ def _absent(rules: Rules, exact: Sequence[_Facts]) -> set[str]:
 
 
 def _meant_and_strays(
-    exact: Sequence[_Facts], named: Collection[int], solids: Sequence[int]
+    exact: Sequence[_MaskFacts], named: Collection[int], solids: Sequence[int]
 ) -> tuple[tuple[int, ...], tuple[int, ...]]:
     """Returns the values of these masks that are meant, and the stray ones; none without strays.
 
     The indices of palettes may mean something else in each file, so they are taken as they are.
     """
     held = [
-        Held(one.sizes, [*dict(one.solids)] if len(one.blends) >= _BLENDS_MIN else None)
+        MaskContent(one.sizes, [*dict(one.solids)] if len(one.blends) >= _BLENDS_MIN else None)
         for one in exact
     ]
     has_all_values = all(one.blends or one.highest in one.sizes for one in exact)
@@ -301,7 +303,7 @@ def _meant_and_strays(
     return (tuple(sorted(meant)), tuple(sorted(strays))) if strays else ((), ())
 
 
-def _solids(soft: Sequence[_Facts], at: str) -> tuple[int, ...]:
+def _solids(soft: Sequence[_MaskFacts], at: str) -> tuple[int, ...]:
     """Returns the values of the labels in a site's soft masks."""
     counts = Counter[int]()
     for one in soft:
@@ -343,7 +345,7 @@ _SHARE_MAX: Final = 0.01
 """Specks that together have a larger share of the pixels that are not 0 are what the masks show."""
 
 
-class Held(NamedTuple):
+class MaskContent(NamedTuple):
     """What one mask holds."""
 
     sizes: Mapping[int, int]
@@ -352,7 +354,7 @@ class Held(NamedTuple):
     """The values of its flat regions, if it has soft edges."""
 
 
-def meant_values(masks: Sequence[Held], named: Collection[int]) -> set[int]:
+def meant_values(masks: Sequence[MaskContent], named: Collection[int]) -> set[int]:
     """Returns the values of a site's masks that are not stray. The `named` ones never are.
 
     A brush or a resizing leaves values that nobody has meant. Being small does not make a value

@@ -85,7 +85,7 @@ def without_masks(tree: ImageTree) -> ImageTree:
                 "trained on, as all other images are drawings too; `site.skip` can leave them out"
             )
             tree = replace(tree, files=tuple(files), masks=(), remarks=(*tree.remarks, remark))
-        search = _Search(tree, look)
+        search = _MaskSearch(tree, look)
         found = {file.inside: file for kind in search.kinds() for file in search.masks_of(kind)}
     masks = (*tree.masks, *found.values())
     return replace(
@@ -153,7 +153,7 @@ class _Pair:
     """Whether no other image is as near by its path."""
 
 
-class _Search:
+class _MaskSearch:
     """The files of a tree by their kinds and by the cores of their names."""
 
     def __init__(self, tree: ImageTree, look: _Look) -> None:

@@ -12,7 +12,7 @@ import numpy as np
 from p2pgan.config.image_form import PLANES
 from p2pgan.images.reading import levels as _levels
 from p2pgan.images.reading.dicom import UnreadableError
-from p2pgan.images.reading.levels import Frame, leveled_frame
+from p2pgan.images.reading.levels import DeepFrame, leveled_frame
 from p2pgan.images.reading.rules import Rules
 
 SUFFIXES: Final = (".nii", ".nii.gz")
@@ -48,7 +48,7 @@ def _has_labels(volume: np.ndarray) -> bool:
     return bool(is_flat) or len(np.unique(volume)) <= _MASK_SHADES
 
 
-def slices(rules: Rules, content: bytes) -> Iterator[Frame]:
+def slices(rules: Rules, content: bytes) -> Iterator[DeepFrame]:
     """Yields the 2D slices of a NIfTI file as 8-bit images, in the plane that the rules choose.
 
     Raises:

@@ -34,7 +34,7 @@ _MANY: Final = 16
 """In a run without a limit, so many folders or stems that may be patients are taken for them."""
 
 
-class Groups(NamedTuple):
+class PatientIds(NamedTuple):
     """The group of each image. A group is not divided between training and tests."""
 
     together: str
@@ -48,7 +48,7 @@ class Groups(NamedTuple):
     is_divided: bool = False
     """Whether the split ignores the groups, because nearly all images are in one."""
 
-    def without(self, places: Collection[int]) -> Groups:
+    def without(self, places: Collection[int]) -> PatientIds:
         kept = [place for place in range(len(self.names)) if place not in places]
         names, sources = ([values[n] for n in kept] for values in (self.names, self.sources))
         return self._replace(names=names, sources=sources)
@@ -67,7 +67,7 @@ class Groups(NamedTuple):
         return "no ids (files stay whole), so each file or study counts as a patient"
 
 
-def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> Groups:
+def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> PatientIds:
     """Groups images as the setting `site.together` says.
 
     Raises:
@@ -81,7 +81,7 @@ def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> G
         together = _resolved(found.rules, path, together, names, say)
         is_single = together == "none" and _largest(names) > 1
         if is_single:
-            return Groups(together, names, sources, is_divided=True)
+            return PatientIds(together, names, sources, is_divided=True)
     else:
         names = [_group(found.rules, file, together) for file in found.files]
         sources = [_source(*pair, together) for pair in zip(found.files, names, strict=True)]
@@ -91,15 +91,15 @@ def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> G
                 "topmost folders are the patients, list them in a table: `--labels FILE`"
             )
     if together == "none":
-        return Groups(together, [""] * len(names), sources)
+        return PatientIds(together, [""] * len(names), sources)
     if all(sources):
-        return Groups(together, names, sources, "patient")
+        return PatientIds(together, names, sources, "patient")
     if not found.patients:  # they are the rows of arrays
-        return Groups(together, names, sources)
+        return PatientIds(together, names, sources)
     loose = Counter(file.inside for file, name in zip(found.files, names, strict=True) if not name)
     pairs = zip(found.files, names, strict=True)
     names = [name or (_file(file) if loose[file.inside] > 1 else "") for file, name in pairs]
-    return Groups(together, names, sources, "file")
+    return PatientIds(together, names, sources, "file")
 
 
 def check_applied(path: Path, found: FittedImages, mentions: Sequence[Mention]) -> None:
@@ -224,7 +224,7 @@ def _divided(rules: Rules, files: Sequence[ImageEntry], names: Sequence[str]) ->
     return {name for name, own in sides.items() if name and len(own) > 1}
 
 
-def shared_tests(found: FittedImages, patient_ids: Groups, say: Say) -> list[int]:
+def shared_tests(found: FittedImages, patient_ids: PatientIds, say: Say) -> list[int]:
     """Returns the places of the marked test images to leave out, as their patient is trained on."""
     both = (
         set() if patient_ids.is_divided else _divided(found.rules, found.files, patient_ids.names)
@@ -293,7 +293,7 @@ def _source(file: ImageEntry, name: str, together: str) -> str:
     return "file names" if name != plain(file.inside[-1]) else ""
 
 
-def tell(patient_ids: Groups, is_test: Sequence[bool], say: Say) -> None:
+def tell(patient_ids: PatientIds, is_test: Sequence[bool], say: Say) -> None:
     """Tells the user what the split really keeps together."""
     if patient_ids.together == "none":
         return

@@ -28,7 +28,7 @@ from p2pgan.errors import DataError
 from p2pgan.images.reading import levels as _levels
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.sources import Arrays, findings_of, images_at
-from p2pgan.images.reading.survey import FEW_SHARE, Findings
+from p2pgan.images.reading.survey import FEW_SHARE, ImageFacts
 from p2pgan.images.reading.units import units_misfits
 from p2pgan.text.wording import count_text
 
@@ -57,7 +57,7 @@ _OWN_WINDOWS: Final = {
 class Reading:
     """A data set's plan, with the facts that it rests on."""
 
-    found: Findings
+    found: ImageFacts
     rules: Rules
     """The run's rules, with `plan` in them."""
     plan: ReadingPlan
@@ -76,7 +76,7 @@ def planned(
     Raises:
         DataError: if the images need different plans, and no setting chooses one.
     """
-    found = Findings()
+    found = ImageFacts()
     for place in places:
         with suppress(DataError):  # reading the images reports it
             source = images_at(rules, place) if isinstance(place, Path) else Arrays(place)
@@ -87,7 +87,7 @@ def planned(
     return Reading(found, rules._replace(plan=plan), plan, rules.plan, derived)
 
 
-def _derived(rules: Rules, found: Findings, at: str) -> ReadingPlan:
+def _derived(rules: Rules, found: ImageFacts, at: str) -> ReadingPlan:
     if rules.is_private:
         return ReadingPlan({})
     windows, plane, given = {}, "", rules.plan or ReadingPlan({})
@@ -125,7 +125,7 @@ def pixel_lines(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     return lines
 
 
-def _size_text(rules: Rules, found: Findings, shape: tuple[int, int, int]) -> str:
+def _size_text(rules: Rules, found: ImageFacts, shape: tuple[int, int, int]) -> str:
     height, width = sample_size(shape, rules.aspect)
     text = f"{width} x {height}"
     if (height, width) != shape[1:]:
@@ -136,7 +136,7 @@ def _size_text(rules: Rules, found: Findings, shape: tuple[int, int, int]) -> st
     return text if found.aspect == SQUARE else f"{text}, and the median aspect is {found.aspect}"
 
 
-def _color_text(rules: Rules, found: Findings, channels: int) -> str:
+def _color_text(rules: Rules, found: ImageFacts, channels: int) -> str:
     if not found.colored:
         some = "no image has color" + (" beyond small marks" if found.marked else "")
     elif channels == 1 or found.colored <= max(20, FEW_SHARE * found.sizes.total()):
@@ -180,7 +180,7 @@ def _levels_text(reading: Reading) -> str:
     return "; ".join(parts)
 
 
-def _negatives_text(found: Findings) -> str:
+def _negatives_text(found: ImageFacts) -> str:
     count = sum(file[0].is_negative for file in found.levels)
     return f"; black and white are swapped in {count_text(count, 'negative')}" if count else ""
 
@@ -254,7 +254,7 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     return [f"warning: {line}" for line in lines]
 
 
-def _window_misfits(rules: Rules, found: Findings) -> list[str]:
+def _window_misfits(rules: Rules, found: ImageFacts) -> list[str]:
     """Returns a line if the window that the user set is in other units than some images."""
     name, total = rules.window, found.sizes.total()
     if (window := window_of(name)) is None:

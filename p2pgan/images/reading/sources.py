@@ -293,7 +293,7 @@ def kept_folder(store: Path | None, path: Path, say: Say) -> Path | None:
 
 def survey_sites(rules: Rules, places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:
     """Surveys each readable site. All get the shape of their images taken together."""
-    surveys, found = [], _survey.Findings()
+    surveys, found = [], _survey.ImageFacts()
     for place in places:
         with suppress(DataError):
             source = _source(rules, place)
@@ -325,7 +325,7 @@ def _is_array_file(path: Path) -> bool:
 
 def findings_of(
     rules: Rules, source: ImageTree | Arrays, store: Path | None, *, counts_color: bool = False
-) -> _survey.Findings:
+) -> _survey.ImageFacts:
     if isinstance(source, Arrays):
         return _survey.of_arrays(rules, source.parts)
     with suppress(DataError):  # a stray picture has no say in the plan

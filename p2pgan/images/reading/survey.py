@@ -40,7 +40,7 @@ from p2pgan.images.reading.decode import (
     tag,
 )
 from p2pgan.images.reading.fitting import CORES
-from p2pgan.images.reading.levels import Frame
+from p2pgan.images.reading.levels import DeepFrame
 from p2pgan.images.reading.rules import Rules, with_progress
 from p2pgan.images.reading.tree import ImageEntry, ImageTree
 from p2pgan.images.reading.units import common_units
@@ -131,7 +131,7 @@ _Known = dict[str, tuple[tuple[int, int, int], _Facts]]
 
 
 @dataclass
-class Findings:
+class ImageFacts:
     """The facts about the images of one or more sites. Each row of an array counts as a file."""
 
     sizes: Counter[tuple[int, int]] = field(default_factory=Counter)
@@ -153,8 +153,8 @@ class Findings:
     color_shares: list[tuple[int, float]] = field(default_factory=list)
     """The number of files of each site, and the share of them with color."""
 
-    def __add__(self, other: Findings) -> Findings:
-        return Findings(
+    def __add__(self, other: ImageFacts) -> ImageFacts:
+        return ImageFacts(
             self.sizes + other.sizes,
             self.colored + other.colored,
             self.colored_example or other.colored_example,
@@ -180,7 +180,7 @@ class Findings:
     def color_share(self) -> float:
         return self.colored / max(1, self.sizes.total())
 
-    def as_site(self) -> Findings:
+    def as_site(self) -> ImageFacts:
         """Returns these findings as those of one whole site."""
         return replace(self, color_shares=[(self.sizes.total(), self.color_share)])
 
@@ -197,9 +197,9 @@ class Findings:
         return 3 if has_color else 1, int(height), int(width)
 
 
-def of_arrays(rules: Rules, parts: Sequence[ArrayPart]) -> Findings:
+def of_arrays(rules: Rules, parts: Sequence[ArrayPart]) -> ImageFacts:
     """Returns the facts about the arrays of a site."""
-    found = Findings()
+    found = ImageFacts()
     for part in parts:
         count, channels, height, width = part.images.shape
         found.sizes[height, width] += count
@@ -222,7 +222,7 @@ def _color_shares(rules: Rules, images: ImagesU8) -> tuple[float, float]:
     return colored, marked
 
 
-def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) -> Findings:
+def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) -> ImageFacts:
     """Returns the facts about all readable files of a tree, cached in the folder `kept`.
 
     Gray images are often stored in color, so pixels decide about color. Once many files have shown
@@ -234,7 +234,7 @@ def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) 
     enough = max(min(_MANY, len(tree.files) / 2), FEW_COLORED * len(tree.files))
     if counts_color or tree.rules.is_private:
         enough = len(tree.files)
-    found, fresh = Findings(), _Known()
+    found, fresh = ImageFacts(), _Known()
     for file, facts in with_progress(_all_facts(tree, known, enough), len(tree.files), "surveyed"):
         if facts is not None and facts.height and facts.width:
             fresh[file.path] = file.stamp, facts
@@ -247,7 +247,7 @@ def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) 
     return found.as_site()
 
 
-def _add(found: Findings, file: ImageEntry, facts: _Facts) -> None:
+def _add(found: ImageFacts, file: ImageEntry, facts: _Facts) -> None:
     found.sizes[facts.height, facts.width] += 1
     found.ratios[facts.width / facts.height / (facts.aspect if is_oblong(facts.aspect) else 1)] += 1
     found.marked += facts.has_marks and not facts.has_color
@@ -322,7 +322,7 @@ def _facts(rules: Rules, path: Path, file: IO[bytes], looks: bool) -> _Facts:
     return _Facts(height, width, has_color, tuple(levels), has_marks=has_marks, aspect=aspect)
 
 
-def _of_scans(frames: Iterator[Frame]) -> _Facts:
+def _of_scans(frames: Iterator[DeepFrame]) -> _Facts:
     levels, has_color, has_marks, frame = [], False, False, None
     for frame in frames:
         if frame.levels:

@@ -35,7 +35,7 @@ class UnrelatedError(DataError):
 
 
 @dataclass
-class Table:
+class LabelTable:
     """The rows of a table file, or of several with one header, and the images that they name."""
 
     rules: Rules
@@ -53,7 +53,7 @@ class Table:
     is_found: bool = False
     """Whether only its content, and neither its name nor a setting, says that it has labels."""
 
-    def __add__(self, other: Table) -> Table:
+    def __add__(self, other: LabelTable) -> LabelTable:
         return replace(
             self,
             files=self.files + other.files,
@@ -92,7 +92,7 @@ class TableReader:
         self._root, self._files = tree.root, (*tree.files, *tree.strays)
         self._names: dict[tuple[Inside, str], _Names] = {}
 
-    def read(self, inside: Inside, content: bytes) -> Table | None:
+    def read(self, inside: Inside, content: bytes) -> LabelTable | None:
         """Returns the table in the file at `inside`, or `None` for JSON of another tool.
 
         Raises:
@@ -114,7 +114,7 @@ class TableReader:
                 return _matched(self._rules, rows, self._names_in(*scope), inside, at)
         return _matched(self._rules, rows, self._names_in(*scopes[-1]), inside, at)
 
-    def find(self, inside: Inside, content: bytes) -> Table | None:
+    def find(self, inside: Inside, content: bytes) -> LabelTable | None:
         """Returns the table in a file that may be about anything, if it names the images.
 
         Raises:
@@ -174,7 +174,7 @@ class TableReader:
         return [Row(0, ["file"]), *(Row(n, [line]) for n, line in lines)]
 
 
-def _matched(rules: Rules, rows: list[Row], names: _Names, inside: Inside, at: str) -> Table:
+def _matched(rules: Rules, rows: list[Row], names: _Names, inside: Inside, at: str) -> LabelTable:
     """Finds the header of some rows, and the images that they name."""
     width = max((len(row.cells) for row in rows), default=0)
     header, rows = _header(rules, rows, width, names, at)
@@ -184,7 +184,7 @@ def _matched(rules: Rules, rows: list[Row], names: _Names, inside: Inside, at: s
     found = zip(map(names.find, columns[place]), are_foreign, strict=True)
     images = [[] if is_foreign and len(files) == 1 else files for files, is_foreign in found]
     lines = [f"{at}: line {row.line}" for row in rows]
-    return Table(rules, [inside], at, header, columns, place, lines, images, remarks)
+    return LabelTable(rules, [inside], at, header, columns, place, lines, images, remarks)
 
 
 def _json_rows(rules: Rules, text: str, at: str) -> list[Row] | None:

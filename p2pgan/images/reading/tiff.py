@@ -18,7 +18,7 @@ from PIL import Image, ImageSequence, UnidentifiedImageError
 
 from p2pgan.errors import ConfigError
 from p2pgan.images.reading.dicom import FRAME_PIXELS_MAX, UnreadableError
-from p2pgan.images.reading.levels import BLANK, Frame, Values, measured_frame, no_data_of
+from p2pgan.images.reading.levels import BLANK, DeepFrame, Values, measured_frame, no_data_of
 from p2pgan.images.reading.rules import Rules
 
 INSTALL: Final = "`pip install 'p2pgan[tiff]'` reads scientific TIFF files"
@@ -68,7 +68,7 @@ def encoded_color(values_3HW: Values) -> bytes:
     return file.getvalue()
 
 
-def frames(rules: Rules, file: IO[bytes]) -> list[Frame] | None:
+def frames(rules: Rules, file: IO[bytes]) -> list[DeepFrame] | None:
     """Returns the images of a scientific TIFF file, or `None` for one that Pillow should read.
 
     Raises:
@@ -181,7 +181,7 @@ def _sides(stack: Any) -> tuple[int, int]:
     return page.imagelength, page.imagewidth
 
 
-def _frames(rules: Rules, stack: Any, file: IO[bytes]) -> list[Frame]:
+def _frames(rules: Rules, stack: Any, file: IO[bytes]) -> list[DeepFrame]:
     page, axes, sides = stack.keyframe, _axes(stack), _sides(stack)
     if math.prod(sides) > FRAME_PIXELS_MAX or stack.nbytes > _SERIES_BYTES_MAX:
         got = f"a stack of more than 4 GiB, or of more than {FRAME_PIXELS_MAX:,} pixels a page"
@@ -200,7 +200,7 @@ def _frames(rules: Rules, stack: Any, file: IO[bytes]) -> list[Frame]:
     if images.shape[3] == 1:
         images = images[..., 0]
     if images.dtype == np.uint8:
-        return [Frame(np.ascontiguousarray(image), notes=notes) for image in images]
+        return [DeepFrame(np.ascontiguousarray(image), notes=notes) for image in images]
     no_data = no_data_of({tag.code: tag.value for tag in page.tags.values()})
     frames = [measured_frame(rules, image, no_data, notes=notes) for image in images]
     if "channels" in notes and images.ndim == 4:

@@ -24,13 +24,13 @@ from p2pgan.mixing.coordinator import Server, combined, fair, shares, stretch
 from p2pgan.mixing.guard import step_of
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
-from p2pgan.mixing.secure_sum import Identity, Masker, SumTerms, Unmasker, least_of
+from p2pgan.mixing.secure_sum import Masker, SumTerms, Unmasker, WorkerKeys, least_of
 from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import NodePlace, WorkState
 from p2pgan.node.updates import Update, UpdateWriter, applied, parameter_servers, push, read_update
 from p2pgan.node.vectors import VectorEncoder, of_updates, part
 from p2pgan.node.wire import NodeKeys
-from p2pgan.node.work.gossip import CohortWork, Row, own_cohort, without_negative_moments
+from p2pgan.node.work.gossip import CohortRow, CohortWork, own_cohort, without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import trained_values
@@ -52,7 +52,7 @@ def _told_images(plan: LoadedPlan, node: str) -> int:
 class UpdateWork(CohortWork):
     """An FL-GAN worker's computations: training the global model and encoding the update."""
 
-    def __init__(self, plan: LoadedPlan, place: NodePlace, row: Row | None = None) -> None:
+    def __init__(self, plan: LoadedPlan, place: NodePlace, row: CohortRow | None = None) -> None:
         super().__init__(plan, place, row or own_cohort(plan, place.node))
         self._shard = _told_images(plan, place.node)
         self._sends_deltas = plan.config.fl.send == "deltas"
@@ -330,7 +330,7 @@ class MaskingGroup:
         occasion = f"{self._run} {round_} ".encode() + blake2b(model).digest()
         return SumTerms(occasion=occasion, least=least_of(most), most=most)
 
-    def identity(self, keys: NodeKeys | None) -> Identity | None:
+    def identity(self, keys: NodeKeys | None) -> WorkerKeys | None:
         """Returns the keys that authenticate a worker to the others, if nodes have keys."""
         if keys is None:
             return None
@@ -345,7 +345,7 @@ class MaskingGroup:
                 )
             return key
 
-        return Identity(secret=keys.secret, public_of=public_of)
+        return WorkerKeys(secret=keys.secret, public_of=public_of)
 
     def weights(self, places: Sequence[int]) -> dict[int, float]:
         """Returns each worker's coefficient in the mean of the updates, by the worker's number.
@@ -371,7 +371,7 @@ class MaskingGroup:
 class MaskedUpdateWork(UpdateWork):
     """An FL-GAN worker under secure aggregation, which masks its update so that it stays hidden."""
 
-    def __init__(self, plan: LoadedPlan, place: NodePlace, row: Row | None = None) -> None:
+    def __init__(self, plan: LoadedPlan, place: NodePlace, row: CohortRow | None = None) -> None:
         super().__init__(plan, place, row)
         self._circle = MaskingGroup(plan, place.run)
         self._terms = self._circle.terms(0, b"")

@@ -63,7 +63,7 @@ _TRAINED: Final = "G.trained"
 """The checkpoint key of the generator's trained values from before the last step."""
 
 
-class Row(NamedTuple):
+class CohortRow(NamedTuple):
     """A node's position in a cohort, the batch of nodes whose networks train together."""
 
     cohort: Trainees
@@ -77,7 +77,7 @@ class CohortWork(ScoredWork):
     training thread may use this object.
     """
 
-    def __init__(self, plan: Plan, place: NodePlace, row: Row) -> None:
+    def __init__(self, plan: Plan, place: NodePlace, row: CohortRow) -> None:
         super().__init__(plan, place)
         self._node = place.node
         self.row = row
@@ -614,7 +614,7 @@ class CohortWork(ScoredWork):
         return to_device(vector_E, own_E.device).to(own_E.dtype)
 
 
-def own_cohort(plan: LoadedPlan, node: str) -> Row:
+def own_cohort(plan: LoadedPlan, node: str) -> CohortRow:
     """Builds the networks and optimizers of a node that trains by itself, as a batch of one.
 
     Call it in the thread that will train them, since it sets PyTorch's thread count there.
@@ -622,7 +622,7 @@ def own_cohort(plan: LoadedPlan, node: str) -> Row:
     threads = plan.config.daemon.threads
     # The thread count does not apply to threads that already exist, so set it in this one.
     torch.set_num_threads(threads)
-    return Row(plan.cohort([node], threads=threads), 0)
+    return CohortRow(plan.cohort([node], threads=threads), 0)
 
 
 class MixedArrival(NamedTuple):

@@ -8,20 +8,20 @@ from typing import Final
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import RawEdge, RawGraph, RawNode
 from p2pgan.text.numbers import number_in, readings
-from p2pgan.text.table import Row, Table, column_name
+from p2pgan.text.table import Row, TextTable, column_name
 
 _SIGNS: Final = {"": "0", "-": "0", "false": "0", "no": "0", "x": "1", "true": "1", "yes": "1"}
 _NEIGHBORS: Final = {"neighbors", "neighbours", "peers"}
 _TITLES_MAX: Final = 5
 
 
-def is_list(table: Table) -> bool:
+def is_list(table: TextTable) -> bool:
     """Returns whether a table is marked as an adjacency list: `a: b c` or a `neighbors` column."""
     has_colons = all(re.search(r"[^:]:( |$)", row.cells[0]) for row in table.rows)
     return bool(table.rows) and (has_colons or _has_header(table))
 
 
-def list_parts(table: Table) -> RawGraph:
+def list_parts(table: TextTable) -> RawGraph:
     """Parses an adjacency list, in which each row holds a node and then its neighbors."""
     rows = [
         Row(line, [*re.split(r":(?: +|$)", cells[0], maxsplit=1), *cells[1:]])
@@ -40,11 +40,11 @@ def list_parts(table: Table) -> RawGraph:
     return RawGraph({}, [RawNode(node, {}, at) for node, at in nodes.items()], edges)
 
 
-def _has_header(table: Table) -> bool:
+def _has_header(table: TextTable) -> bool:
     return any(column_name(" ".join(row.cells[1:])) in _NEIGHBORS for row in table.rows[:1])
 
 
-def matrix_parts(table: Table) -> RawGraph | None:
+def matrix_parts(table: TextTable) -> RawGraph | None:
     """Parses a square adjacency matrix, with or without names; returns `None` for other tables.
 
     Entries other than 0 and 1 are weights. One triangle may be empty, and the diagonal is ignored.
@@ -88,7 +88,7 @@ def _numbered(rows: Sequence[Row]) -> tuple[list[str], list[Row]] | None:
     return ([*map(str, range(size))], [*rows]) if is_matrix else None
 
 
-def _parts(table: Table, names: Sequence[str], rows: Sequence[Row]) -> RawGraph:
+def _parts(table: TextTable, names: Sequence[str], rows: Sequence[Row]) -> RawGraph:
     entries: dict[tuple[int, int], float] = {}
     for i, row in enumerate(rows):
         at = table.place(row)

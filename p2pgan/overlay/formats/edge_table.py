@@ -14,7 +14,7 @@ from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import NUMERIC, Attributes, RawEdge, RawGraph, RawNode
 from p2pgan.overlay.properties import with_bytes
 from p2pgan.text.numbers import GROUPED, number_in, readings
-from p2pgan.text.table import Row, Table, column_name
+from p2pgan.text.table import Row, TextTable, column_name
 
 _ENDS: Final = ("source", "target")
 _AFFIX: Final = "(_|node|id|name|site|host)*"
@@ -37,7 +37,9 @@ _LAYOUTS: Final = (
 )
 
 
-def table_parts(table: Table, lines: Sequence[str], literals: Mapping[int, Attributes]) -> RawGraph:
+def table_parts(
+    table: TextTable, lines: Sequence[str], literals: Mapping[int, Attributes]
+) -> RawGraph:
     """Parses a table of edges. Nodes are ordered by their first appearance.
 
     Args:
@@ -69,7 +71,7 @@ def table_parts(table: Table, lines: Sequence[str], literals: Mapping[int, Attri
     return RawGraph({}, [RawNode(name, {}, at) for name, at in places.items()], edges)
 
 
-def _split_header(table: Table, lines: Sequence[str]) -> tuple[list[str], list[Row]]:
+def _split_header(table: TextTable, lines: Sequence[str]) -> tuple[list[str], list[Row]]:
     """Returns the names of the columns, or none, and the rows without header and titles.
 
     The header may be the comment above the first row, as `numpy.savetxt` writes it.
@@ -108,12 +110,12 @@ def _column_names(cells: Sequence[str]) -> list[str]:
     return names
 
 
-def _doubt(table: Table, row: Row, message: str) -> OverlayError:
+def _doubt(table: TextTable, row: Row, message: str) -> OverlayError:
     return OverlayError(message=message, at=table.place(row), hint=_LAYOUTS)
 
 
 def _edge(
-    table: Table, row: Row, names: Sequence[str], literals: Mapping[int, Attributes]
+    table: TextTable, row: Row, names: Sequence[str], literals: Mapping[int, Attributes]
 ) -> RawEdge:
     at, cells = table.place(row), dict(zip(names, row.cells, strict=False))
     source, target = (cells.pop(end, "") for end in _ENDS)
@@ -161,7 +163,7 @@ def _check_names(places: Mapping[str, str]) -> None:
             )
 
 
-def _check_apart(table: Table, ends: Sequence[tuple[str, str]], place: int, what: str) -> None:
+def _check_apart(table: TextTable, ends: Sequence[tuple[str, str]], place: int, what: str) -> None:
     """Raises `OverlayError` if an edge has names of its own, unlike those of all other edges."""
     others = {name for edge in ends if edge != ends[place] for name in edge}
     is_unlike = not {*map(_shape, ends[place])} <= {*map(_shape, others)}
@@ -175,7 +177,7 @@ def _shape(name: str) -> str:
     return re.sub(r"\d+$|[^\W\d]$", lambda end: "0a"[end[0].isalpha()], name)
 
 
-def _check_layout(table: Table) -> None:
+def _check_layout(table: TextTable) -> None:
     """Raises `OverlayError` if a row without a header may mean something other than an edge."""
     first, *rest = rows = table.rows
     sources = {row.cells[0] for row in rows}

@@ -63,7 +63,7 @@ class Transfer:
     """Whether iterations wait for it."""
 
 
-class Placement:
+class Holders:
     """Tracks which worker holds each discriminator.
 
     Invariants: a discriminator has at most one holder, and none during a transfer; a worker is the
@@ -276,7 +276,7 @@ class MdGanCoordinator(CoordinatorMachine):
     """The state machine of MD-GAN's coordinator, which trains the only generator.
 
     It sends generated batches to the workers, whose discriminators return gradients (feedback).
-    Invariant, in addition to those of `CoordinatorMachine` and `Placement`: at most one feedback
+    Invariant, in addition to those of `CoordinatorMachine` and `Holders`: at most one feedback
     per discriminator is held, and it is either waiting or being applied.
     """
 
@@ -296,7 +296,7 @@ class MdGanCoordinator(CoordinatorMachine):
         self._taken: dict[int, Arrival] = {}
         """The received feedback by slot, in the order of arrival."""
         super().__init__(settings)
-        self._placement = Placement(self._core, self._slots)
+        self._placement = Holders(self._core, self._slots)
 
     # -- gate --------------------------------------------------------------------------------------
 

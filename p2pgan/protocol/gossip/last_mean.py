@@ -108,7 +108,7 @@ class LastMean:
         self.judging: Arrival | None = None
         self._held_s, self._round = math.inf, 0
 
-    def count_by(self, record: _shares.Record, suspects: Collection[str] | None) -> None:
+    def count_by(self, record: _shares.Contribution, suspects: Collection[str] | None) -> None:
         """Makes weights follow merged work. `suspects` is `None` in a run without the guard."""
         self._record, self._is_guarded = record, suspects is not None
         self._left_out = {*(suspects or ())}

@@ -25,7 +25,7 @@ from p2pgan.protocol.gossip.fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pace import Pace, TimeNews
 from p2pgan.protocol.gossip.permutation import Permutation
-from p2pgan.protocol.gossip.strategies import Held, ImagePush, Pairs, Push, PushSum, Strategy
+from p2pgan.protocol.gossip.strategies import AdPsgd, Held, ImagePush, Push, PushSum, Strategy
 from p2pgan.protocol.gossip.swaps import Swaps
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
@@ -46,7 +46,7 @@ _ENDING: Final = (Phase.SETTLING, Phase.CONCLUDING, Phase.CONFIRMING)
 STRATEGIES: Final[Mapping[str, Callable[..., Strategy]]] = {
     "push": Push,
     "mass": PushSum,
-    "pair": Pairs,
+    "pair": AdPsgd,
     "swap": lambda *parts, **named: Swaps(*parts, **named),
     "images": ImagePush,
 }

@@ -103,7 +103,7 @@ Composition = Mapping[str, float]
 """Each node's share of some networks. It is empty in a run that is too large to list them."""
 
 
-class Record(NamedTuple):
+class Contribution(NamedTuple):
     """What a node has done for the run, in the units of progress."""
 
     progress: int
@@ -138,7 +138,7 @@ def _unit(work: int) -> float:
     return max(ROUND, _UNIT_SHARE * work)
 
 
-EQUAL: Final = Record(progress=0, work=0, is_in_step=True)
+EQUAL: Final = Contribution(progress=0, work=0, is_in_step=True)
 """The record of a pushing node. Those know of no progress, and all count the same."""
 
 
@@ -363,12 +363,14 @@ class SharedWork(Strategy):
         self._claims.trained()
 
     @property
-    def record(self) -> Record:
+    def record(self) -> Contribution:
         """What decides the node's weight in the last mean."""
         pace, is_met = self._pace, self._is_in_step and self._unmerged[0] < _ALONE_MEETINGS
         unmerged_s = pace.used_s - self.lag.merged_s if pace.limit.is_set else 0.0
         is_recent = unmerged_s <= (_ALONE_MEETINGS + 1) * max(pace.round_s, WAIT_MIN_S)
-        return Record(max(0, self.progress[0] - self._alone), self._work, is_met and is_recent)
+        return Contribution(
+            max(0, self.progress[0] - self._alone), self._work, is_met and is_recent
+        )
 
     def told(self, peer: str, standing: Standing) -> bool:
         """Handles a neighbor's word on how far it is. Returns `False` if it is invalid."""

@@ -275,7 +275,7 @@ class Push(Strategy):
         super().__init__(core, settings, neighborhood, exchanges)
         self._slow_until = 0
         """The first round in which the node's link no longer counts as slow."""
-        self._lanes = {nets: Lanes(exchanges) for nets in settings.bundles if settings.is_paced}
+        self._lanes = {nets: LinkRoom(exchanges) for nets in settings.bundles if settings.is_paced}
 
     def send(self, ready: Sequence[str], round: int) -> None:
         rule, slow_s = self.settings.weighting, self.settings.slow_transfer_s
@@ -352,7 +352,7 @@ _UNTRIED_MAX: Final = 2
 """A link of unknown speed is tried while fewer transfers than this are under way."""
 
 
-class Lanes:
+class LinkRoom:
     """Knows which links have room for a push of one bundle of networks."""
 
     def __init__(self, exchanges: Exchanges) -> None:
@@ -410,7 +410,7 @@ PATIENCE: Final = 20
 
 
 @dataclass(slots=True, kw_only=True)
-class Request:
+class OpenRequest:
     """A request to average weights that this node sent to `peer`, and that has no reply yet."""
 
     peer: str
@@ -431,7 +431,7 @@ class Half:
     """The exchange id of the vector that we sent; empty for a late answer."""
 
 
-class Pairs(Strategy):
+class AdPsgd(Strategy):
     """The exchange strategy of AD-PSGD: a node averages its weights with one neighbor at a time.
 
     Invariant: a node has at most one unanswered request of its own, one reply that is not yet
@@ -449,7 +449,7 @@ class Pairs(Strategy):
         self._is_mixing = False
         self._held: Arrival | None = None
         """A request that came while we were mixing."""
-        self._request: Request | None = None
+        self._request: OpenRequest | None = None
         self._given_up: dict[str, str] = {}
         """The id of the latest abandoned request to each peer."""
         self._answered: Half | None = None
@@ -479,7 +479,7 @@ class Pairs(Strategy):
         for peer in self.drawn(ready)[:1]:
             parcel = Parcel(purpose="pair")
             exchange = self.exchanges.send(peer, nets, round=round, parcel=parcel)
-            self._request = Request(peer=peer, exchange=exchange)
+            self._request = OpenRequest(peer=peer, exchange=exchange)
 
     def take(self, round: int) -> Mix | None:
         self._round = round
@@ -556,7 +556,7 @@ class Pairs(Strategy):
             self.exchanges.discard((self._held,), "unanswered")
             self._held = None
 
-    def _give_up(self, request: Request) -> None:
+    def _give_up(self, request: OpenRequest) -> None:
         self._given_up[request.peer] = request.exchange
         self._request = None
         self.core.emit(Forget(exchange=request.exchange))

@@ -18,7 +18,7 @@ from p2pgan.protocol.links.charter import answer, closed
 from p2pgan.protocol.links.handshake import Link, Outward, check_hello, disagreement
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.membership.swim import Membership
-from p2pgan.protocol.membership.table import Change
+from p2pgan.protocol.membership.table import MemberChange
 from p2pgan.protocol.messages import Hello, Inquire, Member, Message, Rumors, Talk, Welcome
 from p2pgan.protocol.settings import OverlaySettings
 from p2pgan.protocol.statistics import MemberStatistics, PeerStatistics
@@ -208,7 +208,7 @@ class Rewiring:
 
     # -- links -------------------------------------------------------------------------------------
 
-    def _note(self, change: Change) -> None:
+    def _note(self, change: MemberChange) -> None:
         """Handles a change to a member: logs it if it died, and reconnects if
         its address changed."""
         before, after = change.before, change.after
@@ -308,7 +308,7 @@ class Rewiring:
         )
 
 
-def _alters(change: Change) -> bool:
+def _alters(change: MemberChange) -> bool:
     """Returns whether a change adds a node to the overlay or removes one."""
     was_there = change.before is not None and change.before.state not in GONE
     return was_there != (change.after.state not in GONE)

@@ -25,11 +25,11 @@ from p2pgan.protocol.membership.table import (
     MAX_MEMBERS,
     RUMOR_TIMER,
     SUSPICION_TIMER,
-    Change,
+    MemberChange,
     MemberTable,
     Neighbors,
     RumorQueues,
-    Suspicions,
+    SuspicionDeadlines,
     joined,
 )
 from p2pgan.protocol.messages import MAX_COUNT, Ask, Member, Ping, Pong, Rumors, Talk, ViewTalk
@@ -69,8 +69,8 @@ class Membership:
         self._table = MemberTable(settings.members)
         self._news = RumorQueues(core, settings, voice, self._table)
         self._probes = Probes(core, settings, voice, self._table, self._news)
-        self._suspicions = Suspicions(core, settings.timing)
-        self._changes: list[Change] = []
+        self._suspicions = SuspicionDeadlines(core, settings.timing)
+        self._changes: list[MemberChange] = []
         self._degraded: set[str] = set()
         self._is_degraded = False
         self._is_running = False
@@ -117,7 +117,7 @@ class Membership:
         """The number of members that are considered dead."""
         return self._table.count("dead")
 
-    def take_changes(self) -> list[Change]:
+    def take_changes(self) -> list[MemberChange]:
         """Returns the members' changes of state, process or address since the last
         call, in order."""
         taken, self._changes = self._changes, []
@@ -323,7 +323,7 @@ class Membership:
         self._touched.add(node)
         self._news.tell(node, teller)
         if before is None or _shown(before) != _shown(after):
-            self._changes.append(Change(node=node, before=before, after=after))
+            self._changes.append(MemberChange(node=node, before=before, after=after))
         if node != self._core.us.node:
             self._follow(before, after, teller)
 

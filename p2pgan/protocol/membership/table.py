@@ -42,7 +42,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Change:
+class MemberChange:
     """A member's entry before and after it joined, changed state, restarted or changed address."""
 
     node: str
@@ -188,7 +188,7 @@ def remaining_s(confirmations: int, expected: int, elapsed_s: float, min_s: floa
     return max(0.0, max(min_s, max_s - share * (max_s - min_s)) - elapsed_s)
 
 
-class Suspicions:
+class SuspicionDeadlines:
     """Tracks the deadlines after which members suspected of having failed count as dead.
 
     A deadline shortens as more nodes share the suspicion, since a single observer may itself be at

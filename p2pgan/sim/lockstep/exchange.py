@@ -25,7 +25,7 @@ from p2pgan.devices import to_device
 from p2pgan.gan import judges as judges_module
 from p2pgan.gan.size_table import counts_guarded
 from p2pgan.mixing import attacks
-from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Incoming, Rows, arrival_weight
+from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Incoming, MixingMatrix, arrival_weight
 from p2pgan.mixing.own import Exchange
 from p2pgan.mixing.own_calls import Came, OwnState
 from p2pgan.mixing.peer_selection import Arrivals, in_turns
@@ -252,10 +252,11 @@ class NodewiseExchange:
     def mix(
         self,
         nets: Sequence[Net],
-        rows: Rows,
+        rows: MixingMatrix,
         round_: int | None = None,
-        limited: Callable[[Mapping[Net, Sequence[Mapping[int, Tensor]]]], Rows] | None = None,
-    ) -> Rows:
+        limited: Callable[[Mapping[Net, Sequence[Mapping[int, Tensor]]]], MixingMatrix]
+        | None = None,
+    ) -> MixingMatrix:
         """Merges into every node the networks `nets` that it receives, in place.
 
         Args:
@@ -303,10 +304,10 @@ class NodewiseExchange:
         starts = np.cumsum([0, *map(len, columns)])
         shape = (len(heard), len(heard))
         w_NN = csr_array((np.concatenate(values), np.concatenate(columns), starts), shape=shape)
-        return Rows(w_NN, np.arange(len(heard)))
+        return MixingMatrix(w_NN, np.arange(len(heard)))
 
 
-def _row(rows: Rows, node: int) -> tuple[np.ndarray, np.ndarray, float]:
+def _row(rows: MixingMatrix, node: int) -> tuple[np.ndarray, np.ndarray, float]:
     """Returns from the mixing matrix a node's senders, their shares, and the node's own share."""
     w_MN, row_of_N = rows
     row = slice(*w_MN.indptr[row_of_N[node] : row_of_N[node] + 2])
@@ -329,7 +330,9 @@ class LossyExchange:
         self._buffers: dict[Net, Tensor] = {}
 
     @torch.no_grad()
-    def mix(self, net: Net, w: Rows, vectors_OE: Tensor, arrivals: Arrivals | None = None) -> None:
+    def mix(
+        self, net: Net, w: MixingMatrix, vectors_OE: Tensor, arrivals: Arrivals | None = None
+    ) -> None:
         """Averages network `net` across nodes in place, compressing what they send each other.
 
         Args:
@@ -405,7 +408,9 @@ class ExchangeLog:
         """Further fields of the records of merged messages, by sender and receiver."""
         self.messages = self.total_bytes = 0
 
-    def between_nodes(self, arrivals: Arrivals, rows: Rows | None = None) -> Iterator[Entry]:
+    def between_nodes(
+        self, arrivals: Arrivals, rows: MixingMatrix | None = None
+    ) -> Iterator[Entry]:
         """Yields a "sent", a "received" and a "mixed" log record for every message between peers.
 
         `arrivals[i]` lists the nodes that send to node `i`. The logged averaging shares come from
@@ -512,7 +517,7 @@ class ExchangeLog:
         return fields
 
 
-def _shares(rows: Rows, node: int) -> Iterator[tuple[int, float]]:
+def _shares(rows: MixingMatrix, node: int) -> Iterator[tuple[int, float]]:
     """Yields `(index, share)` for every node that contributes to `node`'s average."""
     w_MN, row_of_N = rows
     start, end = w_MN.indptr[row_of_N[node]], w_MN.indptr[row_of_N[node] + 1]

@@ -22,14 +22,14 @@ from p2pgan.errors import ConfigError
 from p2pgan.files import is_file
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.players import follow_round
-from p2pgan.gan.scoring.quality import FIGURES, Quality
+from p2pgan.gan.scoring.quality import FIGURES, MeasuredQuality
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.size_table import Merger
 from p2pgan.gan.tasks import Losses
 from p2pgan.mixing import last_step
 from p2pgan.mixing.averaging import (
     Averaging,
-    Rows,
+    MixingMatrix,
     SumWeights,
     copying_rows,
     distances_from_mean,
@@ -47,7 +47,7 @@ from p2pgan.plan.reading import has_secrets
 from p2pgan.protocol.gossip.shared_work import is_listable
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent, count_vector
-from p2pgan.results.summary import LastStep
+from p2pgan.results.summary import LastStepResult
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.exchange import (
     Attackers,
@@ -78,14 +78,14 @@ def check_size(plan: LoadedPlan) -> None:
         raise ConfigError(expected=expected, got=f"{count:,}", at="nodes", hint=hint)
 
 
-class Heard(NamedTuple):
+class Senders(NamedTuple):
     """Who sent networks to each node in a round (`arrivals`), and the mixing matrix (`rows`)."""
 
     arrivals: Arrivals
-    rows: Rows
+    rows: MixingMatrix
 
 
-Exchanged = Heard | Mapping[int, float]
+Exchanged = Senders | Mapping[int, float]
 """The result of an exchange between peers, or the weights of a coordinator's mean."""
 
 
@@ -294,7 +294,9 @@ class Lockstep(Simulation):
                 if nodes[index] in measured:
                     row_K[:] = self.plan.scoring.quality(vector_P, nodes[index]).numbers()
             rows = zip(nodes, self.rank.gather(own_OK).tolist(), strict=True)
-        self.quality = {node: Quality.of_numbers(row) for node, row in rows if node in measured}
+        self.quality = {
+            node: MeasuredQuality.of_numbers(row) for node, row in rows if node in measured
+        }
         self._record_quality()
 
     def save(self, reason: str) -> None:
@@ -341,7 +343,7 @@ class Lockstep(Simulation):
             self._keep_best()
             if self.plan.config.score.final_samples:
                 self.measure()
-        self.last_step = LastStep(
+        self.last_step = LastStepResult(
             step=step, rounds=self.last_rounds, agreed=agreed, origin=origin, before=before
         )
 
@@ -381,7 +383,7 @@ class Lockstep(Simulation):
         plan = self.plan
         self._draw = plan.algorithm.last_step_draw(plan.config)
         with self._timed("exchange_s"):
-            schedule = last_step.Schedule(self._rehearsed(last_step.spreading_rounds))
+            schedule = last_step.ElectionSchedule(self._rehearsed(last_step.spreading_rounds))
         election = Election(plan, self.rank, self.cohort.vectors["G"], schedule)
         asked = last_step.judging(plan.overlay.neighbor_indices(), self._rng)
         for round_ in range(1, schedule.rounds + 1):
@@ -599,7 +601,7 @@ class Lockstep(Simulation):
                 self._lossy.mix(net, rows, self.cohort.exchanged[net], arrivals)
         if guards is not None:
             guards.merged(nets, arrivals)
-        return Heard(arrivals, rows)
+        return Senders(arrivals, rows)
 
     def _send_images(self, arrivals: Arrivals) -> None:
         """Generates images at every sender and delivers them; `arrivals[i]` lists `i`'s senders."""
@@ -627,15 +629,15 @@ class Lockstep(Simulation):
             self._lossy.mix(net, swapping_rows(sources, kept), exchanged_OE)
         return sources
 
-    def _heard(self, arrivals: Arrivals) -> Heard:
+    def _heard(self, arrivals: Arrivals) -> Senders:
         """Builds the mixing matrix for a round, given each node's senders (`arrivals`).
 
         If the algorithm sends averaging weights along, as push-sum does, they are used and updated.
         Otherwise, and always when averaging after training, all networks count equally.
         """
         if self._weights and not self.last_rounds:
-            return Heard(*weighted_rows(arrivals, self._weights))
-        return Heard(arrivals, mixing_rows(arrivals))
+            return Senders(*weighted_rows(arrivals, self._weights))
+        return Senders(arrivals, mixing_rows(arrivals))
 
     def _arrivals(self, nets: tuple[Net, ...] = NETS) -> Arrivals:
         """Chooses who sends the networks `nets` to whom, and returns each node's senders.

@@ -9,7 +9,7 @@ from typing import ClassVar
 import numpy as np
 from torch import Tensor
 
-from p2pgan.mixing.averaging import Rows, sparse_matrix
+from p2pgan.mixing.averaging import MixingMatrix, sparse_matrix
 from p2pgan.mixing.guard import Gap, Verdict, admitted, gap_between, step_of
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.plan.merging import Details, guards_of, push_guard, push_verdict, trained_values
@@ -56,8 +56,8 @@ class Guards:
         return {net: matrix_OE[place] for net, matrix_OE in self._exchanged.items()}
 
     def limited(
-        self, received: Received, arrivals: Arrivals, rows: Rows, round_: int | None
-    ) -> Rows:
+        self, received: Received, arrivals: Arrivals, rows: MixingMatrix, round_: int | None
+    ) -> MixingMatrix:
         """Returns the mixing matrix `rows` with the shares that the guards allow.
 
         `round_` is `None` in a round of the last step, whose verdicts are no strikes.
@@ -65,8 +65,8 @@ class Guards:
         return self._judged(tuple(received), self._gaps(received), arrivals, rows, round_)
 
     def limited_as_held(
-        self, nets: tuple[Net, ...], arrivals: Arrivals, rows: Rows, round_: int | None
-    ) -> Rows:
+        self, nets: tuple[Net, ...], arrivals: Arrivals, rows: MixingMatrix, round_: int | None
+    ) -> MixingMatrix:
         """Does the same for an exchange that forges nothing."""
         if self._plan.is_paired and len(self._rank.own) == self._rank.nodes:
             return self._judged(nets, self._mutual_gaps(nets, arrivals), arrivals, rows, round_)
@@ -127,8 +127,13 @@ class Guards:
         ]
 
     def _judged(
-        self, nets: tuple[Net, ...], gaps: Gaps, arrivals: Arrivals, rows: Rows, round_: int | None
-    ) -> Rows:
+        self,
+        nets: tuple[Net, ...],
+        gaps: Gaps,
+        arrivals: Arrivals,
+        rows: MixingMatrix,
+        round_: int | None,
+    ) -> MixingMatrix:
         ids, factors, self.details[nets] = self._plan.nodes, {}, {}
         for node, verdicts in enumerate(self._verdicts(nets, gaps, arrivals, round_)):
             for sender, found in zip(arrivals[node], verdicts, strict=True):
@@ -248,7 +253,7 @@ class WorkerWatch:
         return self._steps.note({self._plan.nodes[i]: (lengths[i], 1) for i in workers}, round_)
 
 
-def _scaled(rows: Rows, factors: Mapping[tuple[int, int], float]) -> Rows:
+def _scaled(rows: MixingMatrix, factors: Mapping[tuple[int, int], float]) -> MixingMatrix:
     """Multiplies the shares of some senders, keyed by receiver and sender, by their factors.
 
     The receiver keeps what a clipped sender loses. One that is dropped is as if it had not sent.
@@ -265,4 +270,4 @@ def _scaled(rows: Rows, factors: Mapping[tuple[int, int], float]) -> Rows:
             w_NN[[node]] /= 1 - share
     scaled_NN = sparse_matrix(w_NN)
     scaled_NN.eliminate_zeros()  # a stored zero would let a NaN through
-    return Rows(scaled_NN, np.arange(len(rows.row_of_N)))
+    return MixingMatrix(scaled_NN, np.arange(len(rows.row_of_N)))

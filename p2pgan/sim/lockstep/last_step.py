@@ -12,8 +12,8 @@ from typing import NamedTuple
 import numpy as np
 from torch import Tensor
 
-from p2pgan.mixing.averaging import Rows, sparse_matrix
-from p2pgan.mixing.last_step import WORST, Schedule, Stage, Voter
+from p2pgan.mixing.averaging import MixingMatrix, sparse_matrix
+from p2pgan.mixing.last_step import WORST, ElectionSchedule, Stage, Voter
 from p2pgan.mixing.peer_selection import Arrivals, Neighbors
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.loaded import LoadedPlan
@@ -27,7 +27,7 @@ class Election:
     """Simulates the vote in which nodes choose the best networks after training."""
 
     def __init__(
-        self, plan: LoadedPlan, shares: RankNodes, generators_OP: Tensor, schedule: Schedule
+        self, plan: LoadedPlan, shares: RankNodes, generators_OP: Tensor, schedule: ElectionSchedule
     ) -> None:
         """Prepares the vote for all nodes; `shares` says which of them are in this process.
 
@@ -143,7 +143,7 @@ class MeanTree:
         """Each child with its parent, from the roots down."""
         return [edge for level in self._levels.values() for edge in level]
 
-    def mean(self) -> Rows:
+    def mean(self) -> MixingMatrix:
         """Returns the mixing matrix that gives each node the mean of its tree."""
         root_N = np.array(self._nodes)
         for root, members in self.members.items():
@@ -152,7 +152,7 @@ class MeanTree:
         means = [dict.fromkeys(self.members.get(root, [root]), 1) for root in roots.tolist()]
         return self._rows(means)._replace(row_of_N=row_of_N)
 
-    def steps(self) -> Iterator[tuple[Arrivals, Rows]]:
+    def steps(self) -> Iterator[tuple[Arrivals, MixingMatrix]]:
         """Yields the transfers and merges of each level, toward the roots and then back."""
         counts = [1 for _ in self._nodes]
         for edges in reversed(self._levels.values()):
@@ -165,18 +165,18 @@ class MeanTree:
             parents = dict(edges)
             yield self._step([{parents.get(node, node): 1} for node in self._nodes])
 
-    def _step(self, means: Sequence[_Weights]) -> tuple[Arrivals, Rows]:
+    def _step(self, means: Sequence[_Weights]) -> tuple[Arrivals, MixingMatrix]:
         senders = [[other for other in mean if other != node] for node, mean in enumerate(means)]
         return senders, self._rows(means)
 
-    def _rows(self, means: Sequence[_Weights]) -> Rows:
+    def _rows(self, means: Sequence[_Weights]) -> MixingMatrix:
         lengths = [*map(len, means)]
         weights = np.array([weight for mean in means for weight in mean.values()])
         shares = weights / np.repeat([sum(mean.values()) for mean in means], lengths)
         columns = np.array([node for mean in means for node in mean])
         shape = len(means), len(self._nodes)
         matrix = sparse_matrix((shares, columns, np.cumsum([0, *lengths])), shape)
-        return Rows(matrix, np.arange(len(means)))
+        return MixingMatrix(matrix, np.arange(len(means)))
 
 
 def trusted(overlay: Overlay, kept_out: Sequence[Collection[str]]) -> Neighbors:

@@ -49,7 +49,7 @@ from p2pgan.types import COORDINATOR, Net
 class PanelBlock:
     """Some of MD-GAN's discriminators, which are trained in one batched computation.
 
-    It also collects their training results until `Panel.losses` reads them.
+    It also collects their training results until `StackedDiscriminators.losses` reads them.
     """
 
     rows: slice
@@ -62,7 +62,7 @@ class PanelBlock:
         return Fakes(fakes.images[self.rows], fakes.labels_NB[self.rows])
 
 
-class Panel:
+class StackedDiscriminators:
     """All MD-GAN discriminators of one architecture, stacked so that they train together.
 
     They are computed all at once, or in blocks of `engine.block_nodes`. With blocks of one, the
@@ -213,12 +213,12 @@ class WorkerData:
         return self.real(nodes, count), points
 
 
-def panels_of(parties: Parties) -> list[Panel]:
-    """Builds MD-GAN's discriminators, grouped into one `Panel` per architecture."""
+def panels_of(parties: Parties) -> list[StackedDiscriminators]:
+    """Builds MD-GAN's discriminators, grouped into one `StackedDiscriminators` per architecture."""
     slots = range(parties.discriminators)
     kinds = len(parties.kinds)
     return [
-        Panel(parties, pair.discriminator, slots[kind::kinds])
+        StackedDiscriminators(parties, pair.discriminator, slots[kind::kinds])
         for kind, pair in enumerate(parties.kinds)
         if slots[kind::kinds]
     ]
@@ -307,7 +307,9 @@ class MdGanLockstep(Simulation):
             for slot, (images, labels_KB, z_KBZ, updates, touched) in waiting.items()
         }
         parties = self.parties
-        self._panels = [Panel(parties, parties.network(slots[0]), slots) for slots in panels]
+        self._panels = [
+            StackedDiscriminators(parties, parties.network(slots[0]), slots) for slots in panels
+        ]
         for panel in self._panels:
             panel.restore(next(pieces))
 
@@ -436,7 +438,7 @@ class MdGanLockstep(Simulation):
                 self._waiting[slot] = self._source.generate(self.parties.own_batches)
         return self._waiting
 
-    def _fakes(self, panel: Panel, batches: dict[int, Batches], part: str) -> Fakes:
+    def _fakes(self, panel: StackedDiscriminators, batches: dict[int, Batches], part: str) -> Fakes:
         """Stacks one batch of generated images for each discriminator in `panel`.
 
         With `part="d"` these are the batches that they train on, and with `"g"` the batches on

@@ -50,7 +50,7 @@ from p2pgan.text.notes import Say, unheard
 from p2pgan.text.wording import count_text
 
 
-class Head(msgspec.Struct, frozen=True, kw_only=True):
+class StateHead(msgspec.Struct, frozen=True, kw_only=True):
     """The metadata in a simulation's saved state, used to validate it and to resume from it.
 
     It says which log records and sample images existed when the state was saved.
@@ -82,7 +82,7 @@ def sample_files(directory: RunDirectory) -> list[str]:
     return sorted(path.relative_to(directory.path).as_posix() for path in paths)
 
 
-def write(directory: RunDirectory, head: Head, pieces: Iterable[tuple[str, bytes]]) -> None:
+def write(directory: RunDirectory, head: StateHead, pieces: Iterable[tuple[str, bytes]]) -> None:
     """Atomically writes the file that a simulation resumes from: metadata and named byte strings.
 
     Raises:
@@ -96,7 +96,7 @@ def write(directory: RunDirectory, head: Head, pieces: Iterable[tuple[str, bytes
 @contextmanager
 def opened(
     directory: RunDirectory, plan: LoadedPlan, rank: int, ranks: int
-) -> Iterator[tuple[Head, Iterator[bytes]]]:
+) -> Iterator[tuple[StateHead, Iterator[bytes]]]:
     """Opens a simulation's saved state; yields its metadata and one process's byte strings.
 
     `rank` is the number of that process, and `ranks` the number of processes.
@@ -117,7 +117,7 @@ def opened(
         with ZipFile(directory.state) as archive:
             if any(entry.compress_type != ZIP_STORED for entry in archive.infolist()):
                 raise BadZipFile("compressed entries")
-            head = msgspec.json.decode(archive.read("head"), type=Head)
+            head = msgspec.json.decode(archive.read("head"), type=StateHead)
             if head.ranks != ranks:
                 message = f"cannot resume with {ranks} process(es): the run used {head.ranks}"
                 raise CheckpointError(message=message, at=at, hint="start as many as the run used")
@@ -308,7 +308,7 @@ class _Run:
             list(pieces)  # sends them to the first process
             return
         self.data_digest = self.data_digest or data_digest(simulation.plan)
-        head = Head(
+        head = StateHead(
             ranks=self.ranks.link.count,
             data=self.data_digest,
             records=self.earlier_records + simulation.records.mark(),
@@ -317,7 +317,7 @@ class _Run:
         )
         write(simulation.directory, head, pieces)
 
-    def _restore(self, simulation: Simulation) -> Head:
+    def _restore(self, simulation: Simulation) -> StateHead:
         """Checks the saved state of a run to resume, loads it, and returns its metadata.
 
         It does not change the run directory.
@@ -328,7 +328,7 @@ class _Run:
         saved = (directory.state, directory.summary, *map(directory.checkpoint, plan.nodes))
         if saves_by_time and not any(is_file(path) for path in saved):
             # The run ended before its first checkpoint, so it starts over.
-            return Head(ranks=link.count, data="", records=0, wall_s=0, samples=[])
+            return StateHead(ranks=link.count, data="", records=0, wall_s=0, samples=[])
         with opened(directory, plan, link.rank, link.count) as (head, pieces):
             simulation.restore(pieces)
         is_longer = plan.config.iterations > extending.stored_config(directory).iterations
@@ -444,7 +444,7 @@ def _early_ends(simulation: Simulation) -> Iterator[str]:
         yield f"ended early: {waited} without a lower mean {title}"
 
 
-def _rewind(simulation: Simulation, head: Head) -> bool:
+def _rewind(simulation: Simulation, head: StateHead) -> bool:
     """Removes the log records and files written after the state being resumed was saved.
 
     `head` is that state's metadata. Returns whether the settings must be logged again, because they

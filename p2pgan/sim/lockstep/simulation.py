@@ -20,7 +20,7 @@ from p2pgan.config.scorers import as_numbers, of_numbers
 from p2pgan.devices import wait_for
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.model import Model
-from p2pgan.gan.scoring.quality import Quality
+from p2pgan.gan.scoring.quality import MeasuredQuality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.mixing.averaging import consensus_of
@@ -36,7 +36,7 @@ from p2pgan.record.scores import OfAll, spread
 from p2pgan.record.writer import RecordWriter
 from p2pgan.results.gaps import sites_compared, warn_of
 from p2pgan.results.scoring_step import keep_if_best, scores_for_log
-from p2pgan.results.summary import Costs, LastStep, Standing, consensus_record
+from p2pgan.results.summary import Costs, LastStepResult, Standings, consensus_record
 from p2pgan.seeds import EVERYONE
 from p2pgan.sim.output import save_node_samples, with_relative_path
 from p2pgan.sim.parallel.ranks import RankNodes
@@ -65,7 +65,7 @@ class Simulation(ABC):
     """Rounds finished, without those of the last step."""
     last_rounds: int = 0
     """Rounds of the last step. The log continues their numbers from `round`."""
-    last_step: LastStep | None = None
+    last_step: LastStepResult | None = None
     """The result of the last step, once it is over."""
     _apart: tuple[str, ...] = field(default=(), init=False)
     """The honest nodes that the last step has left without a majority."""
@@ -87,7 +87,7 @@ class Simulation(ABC):
     """The round that `scores` and `consensus` belong to."""
     distances: dict[Net, np.ndarray] = field(default_factory=dict)
     """How far the networks of each honest node are from their mean, in the run's order."""
-    quality: dict[str, Quality] = field(default_factory=dict)
+    quality: dict[str, MeasuredQuality] = field(default_factory=dict)
     """The latest quality of every measured node."""
     recognition: dict[str, list[float]] = field(default_factory=dict)
     """How well each honest node's discriminator recognized each class at the latest scoring."""
@@ -276,12 +276,12 @@ class Simulation(ABC):
         """For each network, the root-mean-square distance of the nodes' weights from their mean."""
         return {net: consensus_of(distances_N) for net, distances_N in self.distances.items()}
 
-    def standing(self, *, measured: bool = True) -> Standing:
+    def standing(self, *, measured: bool = True) -> Standings:
         """Returns the latest scores and how far the nodes disagree, for the run's summary.
 
         With `measured`, the result also includes the full quality metrics.
         """
-        return Standing(
+        return Standings(
             scores=[(scores.fid, scores.ms) for scores in self.scores],
             of_all=[of_all for scores in self.scores if (of_all := self._of_all(scores))],
             consensus=self.consensus,

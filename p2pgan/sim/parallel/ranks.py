@@ -356,7 +356,7 @@ class RankNodes:
         self._ranks, self._link = ranks, ranks.link
 
     @torch.no_grad()
-    def mix(self, w: averaging.Rows, vectors_OP: Tensor) -> None:
+    def mix(self, w: averaging.MixingMatrix, vectors_OP: Tensor) -> None:
         """Averages networks across processes in place, by the mixing matrix `W`: `X <- W X`.
 
         `X` has one node's flattened weights (vector) per row, and each process (rank) holds its own
@@ -524,10 +524,10 @@ class RankNodes:
         }
 
 
-def _rows_of(w: averaging.Rows, owned: range) -> averaging.Rows:
+def _rows_of(w: averaging.MixingMatrix, owned: range) -> averaging.MixingMatrix:
     """Returns the rows of the mixing matrix `w` for the nodes in the range `owned`."""
     used, row_of_O = np.unique(w.row_of_N[owned.start : owned.stop], return_inverse=True)
-    return averaging.Rows(w.w_MN[used], row_of_O.ravel())
+    return averaging.MixingMatrix(w.w_MN[used], row_of_O.ravel())
 
 
 @dataclass(frozen=True)
@@ -542,7 +542,7 @@ class PartialSums:
     """U, the number of rows."""
     rows: np.ndarray
     """The rows to which the rank contributes."""
-    sums: averaging.Rows
+    sums: averaging.MixingMatrix
     """The weights of its vectors in these rows, without duplicates."""
 
     @classmethod

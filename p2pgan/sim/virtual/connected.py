@@ -16,8 +16,14 @@ from p2pgan.node.wire import QueuedVector
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.messages import Leave, Message
 from p2pgan.sim.virtual.links import Links
-from p2pgan.sim.virtual.network import Connection, Endpoint, Session, SimulatedWire, WireNodes
-from p2pgan.sim.virtual.timeline import Timeline
+from p2pgan.sim.virtual.network import (
+    Endpoint,
+    Session,
+    SimulatedConnection,
+    SimulatedWire,
+    WireNodes,
+)
+from p2pgan.sim.virtual.timeline import Agenda
 
 FEW_NODES: Final = 32
 """Up to this many nodes shake hands on any overlay, since that costs little."""
@@ -38,7 +44,7 @@ class ConnectedWire(SimulatedWire):
 
     def __init__(
         self,
-        timeline: Timeline,
+        timeline: Agenda,
         links: Links,
         neighbors: Mapping[str, Sequence[str]],
         ends: LeavingNodes,
@@ -52,7 +58,7 @@ class ConnectedWire(SimulatedWire):
         self._farewells: dict[str, tuple[Leave, list[str]]] = {}
         """What each leaving node has just said on unused connections, and to whom."""
 
-    def _open(self, caller: str, callee: str) -> Connection:
+    def _open(self, caller: str, callee: str) -> SimulatedConnection:
         if (connection := self._connections.get((caller, callee))) is not None:
             return connection
         connection = self._add(caller, callee)

@@ -19,9 +19,9 @@ from typing import Final, Literal, get_args
 import msgspec
 import numpy as np
 
-from p2pgan.config.distributions import Sessions, Table
+from p2pgan.config.distributions import FromFile, Sessions
 from p2pgan.config.distributions import sessions as parsed
-from p2pgan.config.virtual import Change, VirtualConfig, changes
+from p2pgan.config.virtual import ScenarioEntry, VirtualConfig, changes
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.overlay.graph import Overlay
 from p2pgan.seeds import EVERYONE, stream
@@ -109,7 +109,7 @@ class _Plan:
         self._half_s, self._end_s = horizon_s / 2, max(0.0, horizon_s - config.calm_s)
         sessions = parsed(config.sessions, KEY)
         self._sessions = sessions if isinstance(sessions, Sessions) else None
-        self._trace = _trace(sessions.path, nodes) if isinstance(sessions, Table) else {}
+        self._trace = _trace(sessions.path, nodes) if isinstance(sessions, FromFile) else {}
 
     def partitions(self, rng: np.random.Generator) -> Iterator[Outage]:
         """Yields the run's network partitions; each cuts off a random half of the nodes."""
@@ -280,7 +280,7 @@ one node in ten or one run in three; at the high end, each node a few times."""
 
 
 @dataclass(frozen=True)
-class Range:
+class LogRange:
     """A range that is sampled log-uniformly, so that all magnitudes are equally likely."""
 
     least: float
@@ -292,57 +292,57 @@ class Range:
         return float(f"{value:.3g}")
 
 
-RATES: Final[Mapping[str, Range]] = {
+RATES: Final[Mapping[str, LogRange]] = {
     # From a handful of the thousands of messages of ten nodes, up to every fifth message, at which
     # a vector of many messages seldom survives.
-    "loss": Range(0.001, 0.2),
-    "duplication": Range(0.001, 0.2),
-    "reordering": Range(0.001, 0.2),
+    "loss": LogRange(0.001, 0.2),
+    "duplication": LogRange(0.001, 0.2),
+    "reordering": LogRange(0.001, 0.2),
     # A corrupt frame costs more than a lost one: too many close the connection.
-    "corruption": Range(0.0001, 0.02),
+    "corruption": LogRange(0.0001, 0.02),
     # From late within the round to three rounds late.
-    "delay_rounds": Range(0.1, 3.0),
+    "delay_rounds": LogRange(0.1, 3.0),
     # From one pause per two nodes to ten per node, in one run.
-    "pauses": Range(3.0, 60.0),
+    "pauses": LogRange(3.0, 60.0),
     # From one late node in ten to half of the nodes.
-    "joins": Range(0.1, 0.5),
+    "joins": LogRange(0.1, 0.5),
     # From one partition in three runs to five per run.
-    "partitions": Range(2.0, 30.0),
+    "partitions": LogRange(2.0, 30.0),
     # From one outage per six nodes to three per node, in one run.
-    "freezes": Range(1.0, 20.0),
-    "full_disks": Range(1.0, 20.0),
+    "freezes": LogRange(1.0, 20.0),
+    "full_disks": LogRange(1.0, 20.0),
 }
 """The ranges of fault rates, by configuration key. Each rate is 0 in half of the runs."""
 
-LENGTHS: Final[Mapping[str, Range]] = {
+LENGTHS: Final[Mapping[str, LogRange]] = {
     # From under a round to a few rounds, so both shorter and longer than the timeouts.
-    "pause_s": Range(1.0, 30.0),
-    "partition_s": Range(5.0, 120.0),
-    "freeze_s": Range(2.0, 60.0),
-    "full_disk_s": Range(10.0, 120.0),
+    "pause_s": LogRange(1.0, 30.0),
+    "partition_s": LogRange(5.0, 120.0),
+    "freeze_s": LogRange(2.0, 60.0),
+    "full_disk_s": LogRange(10.0, 120.0),
 }
 """The ranges of the mean outage lengths, by configuration key."""
 
-CRASHES_FOR_GOOD: Final = Range(0.05, 0.5)
+CRASHES_FOR_GOOD: Final = LogRange(0.05, 0.5)
 """Crashes per node and run without restarts; 0.5 leaves three nodes of five. In the thesis, section
 3.3.4, about half are left."""
-CRASHES_AND_RESTARTS: Final = Range(0.1, 3.0)
+CRASHES_AND_RESTARTS: Final = LogRange(0.1, 3.0)
 """Crashes per node and run with restarts."""
-RESTART_S: Final = Range(2.0, 60.0)
+RESTART_S: Final = LogRange(2.0, 60.0)
 """The mean time until a restart: from less than a round to three rounds."""
 
-ON_S, SESSION_SIGMA, OFF_S = Range(60.0, 600.0), Range(0.3, 1.5), Range(5.0, 60.0)
+ON_S, SESSION_SIGMA, OFF_S = LogRange(60.0, 600.0), LogRange(0.3, 1.5), LogRange(5.0, 60.0)
 """Sessions last from three rounds to the whole run, absences from under one round to three."""
 
-LATENCY_S, LATENCY_SIGMA = Range(0.002, 0.5), Range(0.1, 1.0)
+LATENCY_S, LATENCY_SIGMA = LogRange(0.002, 0.5), LogRange(0.1, 1.0)
 """Median latencies range from a link within one town to a bad satellite link."""
-BANDWIDTH_MBPS: Final = Range(10.0, 1000.0)
+BANDWIDTH_MBPS: Final = LogRange(10.0, 1000.0)
 """At the low end, a vector of 4 MB takes 3.2 s."""
-HOME_ASYMMETRY: Final = Range(1.0, 10.0)
+HOME_ASYMMETRY: Final = LogRange(1.0, 10.0)
 """The ratio of a home's downlink to its uplink. A 4 MB vector then takes up to 32 s, which is more
 than a round.
 """
-SPEED_SIGMA: Final = Range(0.1, 1.0)
+SPEED_SIGMA: Final = LogRange(0.1, 1.0)
 """At 1, the fastest of twenty machines is about forty times as fast as the slowest."""
 SPEED_CLASSES: Final = "classes:0.3x10,0.4x1,0.3x0.1"
 """The thesis's classes (section 3.3.5), around the speed 1 to suit the rounds above."""
@@ -457,7 +457,7 @@ def _with_coordinator(outage: Outage, overlay: Overlay, beside: str | None) -> O
     return replace(outage, nodes=side) if follows and len(side) < len(overlay.nodes) else outage
 
 
-def _check_names(change: Change, overlay: Overlay) -> None:
+def _check_names(change: ScenarioEntry, overlay: Overlay) -> None:
     for node in sorted(change.nodes - {*overlay.nodes}):
         ids = [f"`{one}`" for one, label in overlay.graph.nodes(data="label") if label == node]
         hint = f"it is a label; name the id {' or '.join(ids)}" if ids else ""
@@ -485,7 +485,7 @@ def _lasting(planned: list[Outage], kinds: tuple[str, ...], nodes: frozenset[str
 
 
 def _end(
-    planned: list[Outage], change: Change, kinds: tuple[str, ...], nodes: frozenset[str]
+    planned: list[Outage], change: ScenarioEntry, kinds: tuple[str, ...], nodes: frozenset[str]
 ) -> None:
     if not (places := _lasting(planned, kinds, nodes)):
         earlier = "`cut` or `split`" if kinds == _OF_LINKS else "`stop` or `sleep`"

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from p2pgan.config.distributions import Classes, Table
+from p2pgan.config.distributions import Classes, FromFile
 from p2pgan.config.distributions import speeds as parsed
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import CheckpointError, ConfigError, OverlayError, unknown_name
@@ -73,11 +73,13 @@ def read_table(
     return rows
 
 
-def _table(path: str, at: str) -> tables.Table:
+def _table(path: str, at: str) -> tables.TextTable:
     return tables.table_of(read_text(Path(path), ConfigError).split("\n"), at, ConfigError)
 
 
-def _rows(table: tables.Table, columns: Sequence[str], nodes: Collection[str]) -> Iterator[NodeRow]:
+def _rows(
+    table: tables.TextTable, columns: Sequence[str], nodes: Collection[str]
+) -> Iterator[NodeRow]:
     wanted = [NODE, *columns]
     titles = next(
         (i for i, row in enumerate(table.rows) if NODE in map(tables.column_name, row.cells)), 0
@@ -188,7 +190,7 @@ def speeds(
         case Classes() as classes:
             dealt = _dealt(classes, len(drawing))
             return usual | dict(zip(drawing, rng.permutation(dealt).tolist(), strict=True))
-        case Table(path):
+        case FromFile(path):
             return _from_file(path, nodes)
         case distribution:
             return usual | {node: distribution.draw(rng) for node in drawing}

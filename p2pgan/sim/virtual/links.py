@@ -32,7 +32,7 @@ Ends = tuple[str, str]
 """Sender and receiver of a message, or two nodes joined by an edge."""
 
 
-class Line:
+class BusyLine:
     """Tracks when one direction of a simulated link is busy; it carries one message at a time."""
 
     def __init__(self) -> None:
@@ -101,7 +101,7 @@ class PerConnection(Capacity):
     """Every connection has a bandwidth of its own, in each direction."""
 
     def __init__(self, bandwidth: Bandwidths) -> None:
-        self._bandwidth, self._lines = bandwidth, defaultdict[Ends, Line](Line)
+        self._bandwidth, self._lines = bandwidth, defaultdict[Ends, BusyLine](BusyLine)
 
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
         length_s = _seconds(size_bytes, self._bandwidth.mbps(ends))
@@ -124,7 +124,10 @@ class PerMachine(Capacity):
 
     def __init__(self, home: Home) -> None:
         self._home = home
-        self._uplinks, self._downlinks = defaultdict[str, Line](Line), defaultdict[str, Line](Line)
+        self._uplinks, self._downlinks = (
+            defaultdict[str, BusyLine](BusyLine),
+            defaultdict[str, BusyLine](BusyLine),
+        )
 
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
         length_s = _seconds(size_bytes, self._home.up_mbps)

@@ -33,7 +33,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.messages import Chunk, Credit, Message, VectorAck
 from p2pgan.sim.virtual.links import Delivery, Links
-from p2pgan.sim.virtual.timeline import Due, Timeline
+from p2pgan.sim.virtual.timeline import Agenda, Due
 
 SILENCE_S: Final = (HEARTBEAT_MS + HEARTBEAT_TIMEOUT_MS) / 1000
 """A connection is cut after this many seconds without a sign of life."""
@@ -98,7 +98,7 @@ class Passage(msgspec.Struct):
 
 
 @dataclass(slots=True, eq=False)
-class Connection:
+class SimulatedConnection:
     """A node's simulated outgoing connection to one neighbor, which persists across reconnects.
 
     It holds the send queue and, while the connection is established, the current `Session`.
@@ -162,7 +162,7 @@ class SimulatedWire:
 
     def __init__(
         self,
-        timeline: Timeline,
+        timeline: Agenda,
         links: Links,
         neighbors: Mapping[str, Sequence[str]],
         ends: WireNodes,
@@ -174,11 +174,11 @@ class SimulatedWire:
         self._sessions_gone = 0
         """The highest session number of a deleted connection, so that no route is reused."""
         self._timeline, self._links, self._ends, self._rng = timeline, links, ends, rng
-        self._connections: dict[tuple[str, str], Connection] = {}
+        self._connections: dict[tuple[str, str], SimulatedConnection] = {}
         self._first: set[tuple[str, str]] = set()
         """The connections that every incarnation starts with."""
-        self._own: dict[str, list[Connection]] = {node: [] for node in neighbors}
-        self._theirs: dict[str, list[Connection]] = {node: [] for node in neighbors}
+        self._own: dict[str, list[SimulatedConnection]] = {node: [] for node in neighbors}
+        self._theirs: dict[str, list[SimulatedConnection]] = {node: [] for node in neighbors}
         for caller, callees in neighbors.items():
             for callee in callees:
                 self._add(caller, callee)
@@ -191,9 +191,9 @@ class SimulatedWire:
         self.messages_lost = 0
         """The messages lost on links, with broken connections, or to full queues."""
 
-    def _add(self, caller: str, callee: str) -> Connection:
+    def _add(self, caller: str, callee: str) -> SimulatedConnection:
         key = caller, callee
-        connection = self._connections[key] = Connection(caller, callee)
+        connection = self._connections[key] = SimulatedConnection(caller, callee)
         self._first.add(key)
         self._own[caller].append(connection)
         self._theirs[callee].append(connection)
@@ -278,7 +278,7 @@ class SimulatedWire:
         for connection in self._between(ends):
             self._reach(connection)
 
-    def _between(self, ends: frozenset[str]) -> list[Connection]:
+    def _between(self, ends: frozenset[str]) -> list[SimulatedConnection]:
         one, other = sorted(ends)
         keys = (one, other), (other, one)
         return [self._connections[key] for key in keys if key in self._connections]
@@ -312,7 +312,7 @@ class SimulatedWire:
         connection = self._connections.get((caller, callee))
         return self._timeline.now if connection is None else connection.spoiled_s
 
-    def _touching(self, node: str) -> Iterable[Connection]:
+    def _touching(self, node: str) -> Iterable[SimulatedConnection]:
         return (*self._own[node], *self._theirs[node])
 
     def _is_parted(self, node: str, other: str) -> bool:
@@ -334,7 +334,7 @@ class SimulatedWire:
         """Dials a connection, replacing an earlier one."""
         connection = self._connections.get((caller, callee))
         if connection is None:
-            connection = Connection(caller, callee, sessions=self._sessions_gone)
+            connection = SimulatedConnection(caller, callee, sessions=self._sessions_gone)
             self._connections[caller, callee] = connection
         self._hang_up(connection)
         if connection not in self._own[caller]:
@@ -351,7 +351,7 @@ class SimulatedWire:
             self._sessions_gone = max(self._sessions_gone, connection.sessions)
             self._links.forget((caller, callee), self._timeline.now)
 
-    def _hang_up(self, connection: Connection) -> None:
+    def _hang_up(self, connection: SimulatedConnection) -> None:
         caller, callee, session = connection.caller, connection.callee, connection.session
         if session is not None:
             self._close(session.back)
@@ -365,12 +365,12 @@ class SimulatedWire:
     def _backoff_s(self) -> float:
         return float(self._rng.uniform(0.0, RECONNECT_MAX_S))
 
-    def _dial(self, connection: Connection, delay_s: float) -> None:
+    def _dial(self, connection: SimulatedConnection, delay_s: float) -> None:
         is_kept = self._connections.get((connection.caller, connection.callee)) is connection
         if is_kept and connection.session is None and connection.dialling is None:
             connection.dialling = self._timeline.after(delay_s, partial(self._try, connection))
 
-    def _try(self, connection: Connection) -> None:
+    def _try(self, connection: SimulatedConnection) -> None:
         """Makes one attempt to establish a connection.
 
         If the other node is down or unreachable, the next attempt is made when it comes back.
@@ -389,7 +389,7 @@ class SimulatedWire:
             passages[0].at_s, partial(self._connect, connection)
         )
 
-    def _connect(self, connection: Connection) -> None:
+    def _connect(self, connection: SimulatedConnection) -> None:
         connection.dialling = None
         caller, callee = connection.caller, connection.callee
         if not (self._ends.is_up(caller) and self._ends.is_up(callee)):
@@ -404,7 +404,7 @@ class SimulatedWire:
         self._ends.tell(caller, ev.LinkUp(peer=callee))
         self._pump(connection)
 
-    def _listen(self, connection: Connection) -> None:
+    def _listen(self, connection: SimulatedConnection) -> None:
         """Starts the heartbeat timeout that closes a connection unless its ends regain contact."""
         session = connection.session
         if session is not None and connection.silence is None:
@@ -412,7 +412,7 @@ class SimulatedWire:
                 SILENCE_S, partial(self._cut, connection, session)
             )
 
-    def _reach(self, connection: Connection) -> None:
+    def _reach(self, connection: SimulatedConnection) -> None:
         """Delivers the messages held up by a suspension or partition, and reconnects if needed."""
         session = connection.session
         if session is not None:
@@ -431,14 +431,14 @@ class SimulatedWire:
         elif not session.forward.is_open:  # the callee crashed during a partition
             self._down(connection, session)
 
-    def _cut(self, connection: Connection, session: Session) -> None:
+    def _cut(self, connection: SimulatedConnection, session: Session) -> None:
         connection.silence = None
         if connection.session is session:
             self._close(session.forward)
             self._forget_route(session)
             self._down(connection, session)
 
-    def _down(self, connection: Connection, session: Session) -> None:
+    def _down(self, connection: SimulatedConnection, session: Session) -> None:
         """Tells the node that opened `connection` that it has broken, and schedules a reconnect.
 
         Does nothing if `session` is no longer the connection's current one.
@@ -450,7 +450,7 @@ class SimulatedWire:
         self._ends.tell(connection.caller, ev.LinkDown(peer=connection.callee))
         self._dial(connection, self._backoff_s())
 
-    def _end(self, connection: Connection) -> None:
+    def _end(self, connection: SimulatedConnection) -> None:
         connection.session = None
         connection.spoiled_s = self._timeline.now
         for due in (connection.dialling, connection.silence, connection.resuming):
@@ -515,7 +515,7 @@ class SimulatedWire:
     def _has_room(self, lane: Lane) -> bool:
         return lane.in_flight < HIGH_WATER_MARK
 
-    def _pump(self, connection: Connection) -> None:
+    def _pump(self, connection: SimulatedConnection) -> None:
         session = connection.session
         while session is not None and self._has_room(session.forward):
             lane = session.forward
@@ -535,14 +535,14 @@ class SimulatedWire:
                 connection.begins(vector)
                 self._put_chunk(session, str(connection.begun), frames)
 
-    def _await_credit(self, connection: Connection) -> None:
+    def _await_credit(self, connection: SimulatedConnection) -> None:
         """Sets a timeout after which a transfer stalled by flow control continues anyway."""
         resumes_s = connection.outbox.resumes_s
         if resumes_s is not None and connection.resuming is None:
             resume = partial(self._resume_vector, connection)
             connection.resuming = self._timeline.at(resumes_s, resume)
 
-    def _resume_vector(self, connection: Connection) -> None:
+    def _resume_vector(self, connection: SimulatedConnection) -> None:
         connection.resuming = None
         self._pump(connection)
 

@@ -19,7 +19,7 @@ from p2pgan.plan.extending import check_budget
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.reading import has_secrets
-from p2pgan.record.parts import Lines
+from p2pgan.record.parts import LogLines
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import exclusive
 from p2pgan.sim.output import Finished
@@ -221,7 +221,7 @@ def _is_near(one: Any, other: Any) -> bool:
 def _lines(directory: RunDirectory) -> Iterator[dict[str, Any]]:
     """Yields a run's log records without fields, like wall-clock time, that differ in a replay."""
     try:
-        for chunk in iter(Lines(directory.events).take, None):
+        for chunk in iter(LogLines(directory.events).take, None):
             for record in _decoder.decode_lines(chunk.lines):
                 kept = {key: record[key] for key in record if key not in OWN_TO_A_PLAY + _ASSESSED}
                 if kept.get("kind") != "run_outcome":  # it follows from the other records

@@ -12,13 +12,13 @@ from p2pgan.gan.model import Model
 from p2pgan.node.machine_inputs import KnownMembers, Views, timing_of
 from p2pgan.node.roles import assemble, whole_overlay
 from p2pgan.node.saving import NodePlace, Resumption, SealedState, positions
-from p2pgan.node.work.gossip import CohortWork, Row
+from p2pgan.node.work.gossip import CohortRow, CohortWork
 from p2pgan.plan.plan import Plan
 from p2pgan.protocol.settings import NodeSettings, PeerSettings
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.seeds import stream
 from p2pgan.sim.virtual.connected import first_routes
-from p2pgan.sim.virtual.world import Role, Write
+from p2pgan.sim.virtual.world import SimulatedRole, Write
 
 PORTS: Final = 65_535
 
@@ -51,11 +51,11 @@ class CohortNodes:
         self._first_routes = first_routes(plan.nodes) if starts_connected else None
         self._plan, self._directory, self._run = plan, directory, run
         self._overlay = whole_overlay(plan)
-        self._rows = {node: Row(cohort, at) for at, node in enumerate(plan.nodes) if cohort}
+        self._rows = {node: CohortRow(cohort, at) for at, node in enumerate(plan.nodes) if cohort}
         self._members = None if plan.system.hubs else _known_members(plan)
         self._initial: dict[str, Resumption] = {}
 
-    def role(self, node: str, boot: str, write: Write) -> Role:
+    def role(self, node: str, boot: str, write: Write) -> SimulatedRole:
         plan, path = self._plan, self._directory.checkpoint(node)
         initial, saved = self._initial.get(node), None
         if plan.system.is_owner(node) and (initial or node not in self._rows):
@@ -73,7 +73,7 @@ class CohortNodes:
         simulated = partial(_simulated, self._first_routes if initial is None else None)
         row = self._rows.get(node)
         parts = assemble(plan, self._overlay, place, self._members, simulated, row=row)
-        role = Role.of(replace(parts, restored=saved))
+        role = SimulatedRole.of(replace(parts, restored=saved))
         if initial is None and isinstance(role.work, CohortWork):
             state = role.seal(b"") or SealedState(machine=b"", draws=positions([])).encode()
             self._initial[node] = Resumption.of(path, role.work.checkpoint(state))

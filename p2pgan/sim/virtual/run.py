@@ -43,7 +43,7 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.output import Finished, open_log, save_node_samples, with_relative_path
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
-from p2pgan.sim.virtual.checks.invariant import Trace
+from p2pgan.sim.virtual.checks.invariant import EventHash
 from p2pgan.sim.virtual.checks.nodes import has_views
 from p2pgan.sim.virtual.connected import FEW_NODES
 from p2pgan.sim.virtual.faults import Outage, outages, planned_outages, resolved
@@ -297,7 +297,7 @@ class VirtualRun:
                 failed=self._failed,
             ),
         )
-        self.trace = Trace()
+        self.trace = EventHash()
         self.watchers: list[Watch] = [self.trace.add]
         """Called in this order with every step of every state machine."""
         self.checkers = self._checked(cohort) if plan.config.virtual.check else None

@@ -28,7 +28,7 @@ class Due(msgspec.Struct):
         return self.action is None
 
 
-class Timeline:
+class Agenda:
     """A heap of scheduled actions. Ties run in scheduling order, and time never goes back."""
 
     def __init__(self) -> None:
@@ -92,7 +92,7 @@ class Timers(MutableMapping[str, float]):
     reads its sockets first.
     """
 
-    timeline: Timeline
+    timeline: Agenda
     fire: Callable[[str], None]
     """Called with the name of a timer that expires."""
     is_held: bool = False

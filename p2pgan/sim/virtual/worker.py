@@ -23,7 +23,7 @@ from p2pgan.node.work.md_gan import CriticWork
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.sim.virtual.timeline import Action, Due, Timeline
+from p2pgan.sim.virtual.timeline import Action, Agenda, Due
 
 LossPair = tuple[float | None, float | None]
 """The generator's and the discriminator's loss."""
@@ -79,7 +79,7 @@ class Training:
 
 
 @dataclass(slots=True, eq=False)
-class Task:
+class RunningJob:
     """A node's running job, such as training, and the scheduled action that completes it."""
 
     begun_s: float
@@ -185,7 +185,7 @@ class VirtualWorker:
 
     def __init__(
         self,
-        timeline: Timeline,
+        timeline: Agenda,
         together: TrainingQueue,
         work: NodeWork,
         iteration_s: float,
@@ -197,7 +197,7 @@ class VirtualWorker:
         self._iteration_s = iteration_s
         """That of the current job, which a change of `iteration_s` does not affect."""
         self._standstills_s = standstills_s
-        self._task: Task | None = None
+        self._task: RunningJob | None = None
         self._training: Training | None = None
         """Set while the task is a training."""
         self._stood_s: float | None = None
@@ -271,7 +271,7 @@ class VirtualWorker:
 
     def _begin(self, lasts_s: float, finish: Action) -> None:
         now = self._timeline.now
-        self._task = Task(now, self._timeline.at(now + lasts_s, finish), finish)
+        self._task = RunningJob(now, self._timeline.at(now + lasts_s, finish), finish)
         if self._stood_s is not None:  # the pause also covers the gap between two jobs
             self._stood_s = now
             self._task.due.call_off()

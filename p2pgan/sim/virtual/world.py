@@ -40,7 +40,7 @@ from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.hardware import Content, Disk
 from p2pgan.sim.virtual.links import Links
 from p2pgan.sim.virtual.network import SimulatedWire
-from p2pgan.sim.virtual.timeline import Timeline, Timers
+from p2pgan.sim.virtual.timeline import Agenda, Timers
 from p2pgan.sim.virtual.worker import TrainingQueue, VirtualWorker
 from p2pgan.types import Net
 
@@ -52,7 +52,7 @@ INCARNATIONS_MAX: Final = 2**32
 
 
 @dataclass(frozen=True, kw_only=True)
-class Role:
+class SimulatedRole:
     """The components of a simulated node, chiefly its protocol state machine and its trainer.
 
     It mirrors `NodeParts`, except that `work`, which does the training, is already built.
@@ -87,7 +87,7 @@ Write = Callable[[Path, Content], None]
 class NodeFactory(Protocol):
     """Builds the components of a simulated node each time that it starts or restarts."""
 
-    def role(self, node: str, boot: str, write: Write) -> Role:
+    def role(self, node: str, boot: str, write: Write) -> SimulatedRole:
         """Builds the state machine and trainer of a node that is starting.
 
         `boot` is the id of this process start, and `write` saves a file to the node's simulated
@@ -227,7 +227,7 @@ class World:
         self._factory, self._physics, self._trainings = cast, physics, together
         self.neighbors = neighbors
         self.disk, self._observers = disk, surfaces
-        self.timeline = Timeline()
+        self.timeline = Agenda()
         parts = self.timeline, physics.links, neighbors, self, physics.rng
         self.network = (
             ConnectedWire(*parts)

@@ -30,7 +30,7 @@ from p2pgan.views.diagnosis.findings import (
 )
 from p2pgan.views.diagnosis.links import LOST, UNTRIED, link_findings, measured_links
 from p2pgan.views.diagnosis.nodes import absent_s, node_findings, unwaiting
-from p2pgan.views.diagnosis.timings import Contact
+from p2pgan.views.diagnosis.timings import LoggedPeer
 
 _EVEN = 1.1
 """Lockstep has no times, so it gets a table only if a share is this many times an even one."""
@@ -104,7 +104,7 @@ _REMEDIES: Final = {
 
 
 def _weights(
-    run: Evidence, of: Callable[[Contact], float] = lambda contact: contact.weight
+    run: Evidence, of: Callable[[LoggedPeer], float] = lambda contact: contact.weight
 ) -> npt.NDArray[np.float64] | None:
     """Returns the total weight that each node (row) gave each other's generators, if any did."""
     if len(run.nodes) > _NODES_MAX:
@@ -152,7 +152,7 @@ def shares(run: Evidence) -> dict[str, float]:
         kept_N: npt.NDArray[np.floating] = np.array([*_last_weights(run).values()])
         rounds = max([1, *(node.round for node in run.nodes.values())])
 
-        def acting(contact: Contact) -> float:  # a peer may claim any round
+        def acting(contact: LoggedPeer) -> float:  # a peer may claim any round
             return min(max(0, contact.weighted_rounds / rounds), contact.weight)
 
         if (weights_NN := _weights(run, acting)) is not None:

@@ -20,7 +20,7 @@ from p2pgan.views.algorithms import has_partial_views, traits_of
 from p2pgan.views.diagnosis.timings import (
     STALL_ROUNDS,
     STALL_S,
-    Contact,
+    LoggedPeer,
     Timings,
     common,
     length_s,
@@ -32,7 +32,7 @@ from p2pgan.views.vectors.exchanges import VectorTally
 
 Pair = tuple[str, str]
 
-_NO_CONTACT: Final = Contact()
+_NO_CONTACT: Final = LoggedPeer()
 
 
 class _Edge(msgspec.Struct):
@@ -40,16 +40,16 @@ class _Edge(msgspec.Struct):
     target: str
 
 
-class _Site(msgspec.Struct):
+class _ListedSite(msgspec.Struct):
     id: str
     address: str | None = None
 
 
-class _Overlay(msgspec.Struct):
+class _OverlayEdges(msgspec.Struct):
     """The edges in a run's `overlay.json`. Building its graph would take longer than a summary."""
 
     edges: list[_Edge] = []
-    nodes: list[_Site] = []
+    nodes: list[_ListedSite] = []
 
 
 def pair_of(one: str, other: str) -> Pair:
@@ -89,16 +89,16 @@ class Evidence:
         self.noise_s = 0.0 if self.is_virtual else 1.0
         """The loss of time that any busy machine may cause."""
 
-    def contact(self, node: str, peer: str) -> Contact:
+    def contact(self, node: str, peer: str) -> LoggedPeer:
         times = self.nodes.get(node)
         return times.contacts.get(peer, _NO_CONTACT) if times else _NO_CONTACT
 
     @cached_property
-    def _overlay(self) -> _Overlay:
+    def _overlay(self) -> _OverlayEdges:
         with suppress(OSError, ValueError):
             if isinstance(self._log, RunDirectory):
-                return msgspec.json.decode(self._log.overlay_json.read_bytes(), type=_Overlay)
-        return _Overlay()
+                return msgspec.json.decode(self._log.overlay_json.read_bytes(), type=_OverlayEdges)
+        return _OverlayEdges()
 
     @cached_property
     def callers(self) -> set[str]:

@@ -58,7 +58,7 @@ _CHECK: Final = "check the addresses, firewalls and bandwidth, or take the link 
 
 
 @dataclass(frozen=True, kw_only=True)
-class Link:
+class MeasuredLink:
     """The measurements of a link. Pairs of numbers are for the way from and to its first node."""
 
     ends: Pair
@@ -97,7 +97,7 @@ class Link:
         return None
 
 
-def measured_links(run: Evidence) -> list[Link]:
+def measured_links(run: Evidence) -> list[MeasuredLink]:
     """Returns the links of which at least one end has a log."""
     if run.is_lockstep:
         return []
@@ -125,7 +125,7 @@ def _fates(run: Evidence) -> tuple[Counter[Pair], Counter[Pair]]:
 
 def _measured(
     run: Evidence, pair: Pair, crossed: Counter[Pair], lost: Counter[Pair], cycle_s: float
-) -> Link:
+) -> MeasuredLink:
     back, together = pair[::-1], run.together(pair)
     together_s = length_s(together)
     returns_s = (to_s for end in pair for _, to_s in run.rests(end, "dead", "stopped", "asleep"))
@@ -154,7 +154,7 @@ def _measured(
         any(absent_s(run, end) for end in pair)
         and (all(arrived) or together_s < run.duration_s / 2)
     )
-    return Link(
+    return MeasuredLink(
         ends=pair,
         arrived=arrived,
         lost=(0, 0) if is_excused else (lost[pair], lost[back]),
@@ -220,12 +220,12 @@ def _latency_s(run: Evidence, pair: Pair) -> float:
     return min((max(lags_s) - min(lags_s)) / 2, *(abs(lag_s - offset_s) for lag_s in lags_s))
 
 
-def link_findings(run: Evidence, links: Sequence[Link]) -> Iterator[Finding]:
+def link_findings(run: Evidence, links: Sequence[MeasuredLink]) -> Iterator[Finding]:
     """Yields a finding for each kind of trouble. A link is named for its worst one only."""
     usual_s = typical(link.transfer_s for link in links)
     floor_s = min(_SLOW_S, max(_SLOW_S / _OUTLIER, _OUTLIER * usual_s))
     slow_s = max(_SLOW_SHARE * run.training_s, floor_s) if run.training_s else math.inf
-    dead, one_way, slow, down, lossy, indirect = (list[Link]() for _ in range(6))
+    dead, one_way, slow, down, lossy, indirect = (list[MeasuredLink]() for _ in range(6))
     healed = _healed_cuts(run)
     yield from _cuts(run, healed)
     for link in links:
@@ -315,7 +315,7 @@ def _cuts(run: Evidence, healed: Mapping[Pair, list[Span]]) -> Iterator[Finding]
         )
 
 
-def _named(run: Evidence, links: Sequence[Link]) -> str:
+def _named(run: Evidence, links: Sequence[MeasuredLink]) -> str:
     """Names links, and the node that they have in common, since its connection is then at fault."""
     text = links_text([link.ends for link in links])
     if len(links) == len(run.pairs) > 1 and not run.unlogged:
@@ -324,16 +324,16 @@ def _named(run: Evidence, links: Sequence[Link]) -> str:
     return f"{text} (all at {quoted(*shared)})" if len(shared) == 1 else text
 
 
-def _remedy(run: Evidence, links: Sequence[Link], check: str = _CHECK) -> str:
+def _remedy(run: Evidence, links: Sequence[MeasuredLink], check: str = _CHECK) -> str:
     return EXPECTED if all(run.faulted.intersection(link.ends) for link in links) else check
 
 
-def _reach(run: Evidence, links: Sequence[Link]) -> float:
+def _reach(run: Evidence, links: Sequence[MeasuredLink]) -> float:
     """Returns the share of the nodes that are at an end of these links."""
     return len({end for link in links for end in link.ends}) / len(run.neighbors)
 
 
-def _dead(run: Evidence, links: Sequence[Link]) -> Finding:
+def _dead(run: Evidence, links: Sequence[MeasuredLink]) -> Finding:
     lost = sum(sum(link.lost) for link in links)
     is_refused = any(
         run.contact(*way).is_refused for link in links for way in (link.ends, link.ends[::-1])
@@ -349,7 +349,7 @@ def _dead(run: Evidence, links: Sequence[Link]) -> Finding:
     )
 
 
-def _down(run: Evidence, links: Sequence[Link]) -> Finding:
+def _down(run: Evidence, links: Sequence[MeasuredLink]) -> Finding:
     links = sorted(links, key=lambda link: -link.down_s)
     share = run.share_of(links[0].down_s)
     return Finding(
@@ -362,7 +362,7 @@ def _down(run: Evidence, links: Sequence[Link]) -> Finding:
     )
 
 
-def _one_way(run: Evidence, links: Sequence[Link]) -> Finding:
+def _one_way(run: Evidence, links: Sequence[MeasuredLink]) -> Finding:
     ways = [link.blocked for link in links if link.blocked]
     return Finding(
         kind="one_way_link",
@@ -374,7 +374,7 @@ def _one_way(run: Evidence, links: Sequence[Link]) -> Finding:
     )
 
 
-def _lossy(run: Evidence, links: Sequence[Link]) -> Finding:
+def _lossy(run: Evidence, links: Sequence[MeasuredLink]) -> Finding:
     links = sorted(links, key=lambda link: -link.loss)
     lost = sum(sum(link.lost) for link in links)
     sent = lost + sum(sum(link.arrived) for link in links)
@@ -388,7 +388,7 @@ def _lossy(run: Evidence, links: Sequence[Link]) -> Finding:
     )
 
 
-def _slow(run: Evidence, links: Sequence[Link]) -> Finding:
+def _slow(run: Evidence, links: Sequence[MeasuredLink]) -> Finding:
     links = sorted(links, key=lambda link: -link.transfer_s)
     worst, verb = links[0], "are" if len(links) > 1 else "is"
     rounds = worst.transfer_s / run.training_s
@@ -413,7 +413,7 @@ def _slow(run: Evidence, links: Sequence[Link]) -> Finding:
     )
 
 
-def _detour(run: Evidence, link: Link) -> str:
+def _detour(run: Evidence, link: MeasuredLink) -> str:
     """Returns why a link is not direct, if it is not."""
     for node, peer in (link.ends, link.ends[::-1]):
         route = run.contact(node, peer).route
@@ -428,7 +428,7 @@ def _detour(run: Evidence, link: Link) -> str:
     return ""
 
 
-def _indirect(run: Evidence, links: Sequence[Link]) -> Finding:
+def _indirect(run: Evidence, links: Sequence[MeasuredLink]) -> Finding:
     return Finding(
         kind="indirect_link",
         links=[link.ends for link in links],

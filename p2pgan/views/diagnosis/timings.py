@@ -57,7 +57,7 @@ _SAMPLES_MAX: Final = 64
 
 
 @dataclass(slots=True)
-class Contact:
+class LoggedPeer:
     """What one node has logged about one peer."""
 
     joins: int = 0
@@ -101,7 +101,7 @@ class Contact:
 class NodeTimes:
     """What one node has logged about its own time."""
 
-    contacts: defaultdict[str, Contact] = field(default_factory=lambda: defaultdict(Contact))
+    contacts: defaultdict[str, LoggedPeer] = field(default_factory=lambda: defaultdict(LoggedPeer))
     earlier_lives: list[Span] = field(default_factory=list)
     pauses: list[Span] = field(default_factory=list)
     """From its last round before each restart to its next round, which may never come."""
@@ -137,7 +137,7 @@ class NodeTimes:
     rested: list[Span] = field(default_factory=list)
     """The trainings of the rounds in which it has paused or slept."""
     long_waits: list[Span] = field(default_factory=list)
-    partner: Contact | None = None
+    partner: LoggedPeer | None = None
     merges: list[schema.VectorMixed] = field(default_factory=list)
     """The latest receiver and the merges of the current round."""
     last_shares: Mapping[str, float] = field(default_factory=dict)
@@ -172,7 +172,7 @@ class Timings:
         self.is_connected = False
         """Whether the nodes start connected, without handshakes."""
         self._period = 0
-        self._under_way: dict[str, tuple[Contact, float]] = {}
+        self._under_way: dict[str, tuple[LoggedPeer, float]] = {}
         self._handlers: dict[str, Callable[[str, NodeTimes, Any, float], None]] = {
             "vector_sent": self._sent,
             "vector_received": self._received,

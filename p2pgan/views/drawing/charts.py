@@ -190,7 +190,7 @@ class Box(Series, frozen=True):
         axes.plot(side, values, ".", color=color, alpha=0.45, markersize=4)
 
 
-class LastStep(Series, frozen=True):
+class LastStepMark(Series, frozen=True):
     """A diamond for a value after the last step. For 0, it stands at the floor of the chart."""
 
     def _plot(self, axes: Axes, *columns: np.ndarray) -> None:
@@ -385,7 +385,7 @@ class Matrix(Drawing, frozen=True):
         color_bar(axes, ScalarMappable(scale, ramp()), label=short(self.what, 40), ticks=ticks)
 
 
-class Lanes(Drawing, frozen=True):
+class NodeLanes(Drawing, frozen=True):
     """A timeline with a lane for each node."""
 
     x: str

@@ -21,7 +21,7 @@ from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import overlay_with, traits_of
 from p2pgan.views.diagnosis.evidence import Evidence, Pair, pair_of
 from p2pgan.views.diagnosis.links import measured_links
-from p2pgan.views.site_names import Sharing
+from p2pgan.views.site_names import Disclosure
 from p2pgan.views.summary import RunState
 from p2pgan.views.vectors.exchanges import Edge
 
@@ -57,7 +57,7 @@ def graph_of(log: Log, format: str) -> Overlay:
     machines, links = machine_attributes(evidence), link_attributes(evidence)
     nodes = {node: totals | machines.get(node, {}) for node, totals in nodes.items()}
     plan = overlay_with(log, nodes, edges)
-    sharing = Sharing(log, is_named=False)
+    sharing = Disclosure(log, is_named=False)
     labels = {node: {"label": name} for node, name in sharing.names.items()}
     rows = [
         {"source": one, "target": other}

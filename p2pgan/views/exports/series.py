@@ -37,7 +37,7 @@ class MetricPoint(NamedTuple):
     """A number, a PNG file, or the verdict."""
 
 
-class Series:
+class TrackedSeries:
     """Converts log records to metric values for experiment trackers, per node and aggregated."""
 
     def __init__(self, log: Log, *, has_samples: bool = True) -> None:
@@ -171,7 +171,7 @@ def write_events(log: Log, folder: Path) -> int:
     """
     check_library("tensorboardX", "tensorboardX, which writes event files")
     folder.mkdir()
-    series, files = Series(log), EventFiles(folder)
+    series, files = TrackedSeries(log), EventFiles(folder)
     written = sum(files.write(series.points(records)) for records in skimmed_gulps(log))
     return written + files.write(series.over_nodes(is_last=True))
 

@@ -26,7 +26,7 @@ from p2pgan.record.rundir import GrowingLog, Log, RunDirectory
 from p2pgan.record.schema import Record
 from p2pgan.temporary import exit_at_once
 from p2pgan.text.escaping import printable, shell_word
-from p2pgan.views.exports.series import OVER_NODES, EventFiles, MetricPoint, Series
+from p2pgan.views.exports.series import OVER_NODES, EventFiles, MetricPoint, TrackedSeries
 from p2pgan.views.site_names import shared_settings
 
 NODES_MAX: Final = 32
@@ -325,7 +325,7 @@ POINTS_AT_ONCE: Final = 1000
 Say = Callable[[str], None]
 
 
-class Source(NamedTuple):
+class TrackedLog(NamedTuple):
     """The log whose metrics are sent to an experiment tracker."""
 
     log: Log
@@ -335,15 +335,15 @@ class Source(NamedTuple):
     """The daemon whose log is read; empty to read all logs."""
 
 
-class Feed:
+class TrackerFeed:
     """Sends the metrics of one log to one experiment tracker, such as MLflow, as the log grows.
 
     The run is created in the tracker only when there is a first value to send.
     """
 
-    def __init__(self, source: Source, target: Target, say: Say) -> None:
+    def __init__(self, source: TrackedLog, target: Target, say: Say) -> None:
         self._source, self._target, self._say = source, target, say
-        self._series = Series(source.log, has_samples=target.has_samples)
+        self._series = TrackedSeries(source.log, has_samples=target.has_samples)
         self._growing = GrowingLog(source.log, source.node)
         self._tracker: Tracker | None = None
         self._first: Record | None = None
@@ -438,13 +438,13 @@ class Feed:
             raise P2PGanError(message=message, at=self._target.name) from error
 
 
-def send(source: Source, targets: Sequence[Target], say: Say, *, follow: bool) -> None:
+def send(source: TrackedLog, targets: Sequence[Target], say: Say, *, follow: bool) -> None:
     """Sends a log to trackers. With `follow`, it keeps sending until the run has ended.
 
     Raises:
         P2PGanError: if the log cannot be read, or a tracker fails.
     """
-    feeds = [Feed(source, target, say) for target in targets]
+    feeds = [TrackerFeed(source, target, say) for target in targets]
     try:
         while True:
             for feed in feeds:
@@ -460,7 +460,7 @@ def send(source: Source, targets: Sequence[Target], say: Say, *, follow: bool) -
                 feed.leave()
 
 
-def keep_sending(source: Source, target: Target, say: Say, over: threading.Event) -> None:
+def keep_sending(source: TrackedLog, target: Target, say: Say, over: threading.Event) -> None:
     """Sends a growing log's metrics to the tracker `target` until the event `over` is set.
 
     Failures are reported through `say` instead of being raised. After a failure it retries
@@ -468,7 +468,7 @@ def keep_sending(source: Source, target: Target, say: Say, over: threading.Event
     """
     has_failed = False
     while True:
-        feed, is_last = Feed(source, target, say), over.is_set()
+        feed, is_last = TrackerFeed(source, target, say), over.is_set()
         try:
             while not over.wait(LOOK_S):
                 feed.look()
@@ -494,14 +494,14 @@ def serve(name: str, place: str, has_samples: bool) -> None:
     run. `place` is the tracker's project or folder, and `has_samples` says whether to send images.
     """
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a scheduler signals all; let the run save first
-    runs: queue.Queue[tuple[Source, threading.Event] | None] = queue.Queue()
+    runs: queue.Queue[tuple[TrackedLog, threading.Event] | None] = queue.Queue()
 
     def listen() -> None:
         over = threading.Event()
         while line := sys.stdin.readline().strip():
             over.set()
             (log, folder, node), over = json.loads(line), threading.Event()
-            runs.put((Source(RunDirectory(Path(log)), Path(folder), node), over))
+            runs.put((TrackedLog(RunDirectory(Path(log)), Path(folder), node), over))
         over.set()
         runs.put(None)
         time.sleep(2 * PATIENCE_S)

@@ -28,7 +28,7 @@ from p2pgan.text.wording import bytes_text, count_text, figure_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import overlay_with
 from p2pgan.views.diagnosis.timings import united
-from p2pgan.views.drawing.charts import Chart, Drawing, Lanes, Line, Matrix, Number, figure_of
+from p2pgan.views.drawing.charts import Chart, Drawing, Line, Matrix, NodeLanes, Number, figure_of
 from p2pgan.views.drawing.overlay_map import CROWD, nodes_map
 from p2pgan.views.pictures import png_inside, saved_sheet
 from p2pgan.views.run_figures import run_charts, shaded
@@ -331,10 +331,10 @@ class Figures:
             caption, self._lanes(nodes, "iterations", self._state.course.iterations_at), timed
         )
 
-    def _lanes(self, nodes: list[str], x: str, at: Callable[[float], float]) -> Lanes:
+    def _lanes(self, nodes: list[str], x: str, at: Callable[[float], float]) -> NodeLanes:
         state, end_s = self._state, self._summary.end_s
         lives = {node: united(state.presence.lives(node)) for node in nodes}
-        return Lanes(
+        return NodeLanes(
             x=x,
             end=at(end_s),
             lives={

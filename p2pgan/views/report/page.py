@@ -31,7 +31,7 @@ from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.wording import bytes_text, count_text, duration_text, figure_text, like
 from p2pgan.views.algorithms import in_words, setup_of, stored_tables
 from p2pgan.views.report.figures import Figures, ReportData, last_pictures, svg_uri
-from p2pgan.views.site_names import Sharing, shared_settings, site_names
+from p2pgan.views.site_names import Disclosure, shared_settings, site_names
 from p2pgan.views.summary import RunState, RunSummary, result_of
 from p2pgan.views.terminal.overview import progress_text
 from p2pgan.views.vectors.mixing import staleness_table
@@ -40,7 +40,7 @@ from p2pgan.views.vectors.mixing import staleness_table
 # The settings table
 
 
-class Setting(msgspec.Struct, frozen=True, kw_only=True):
+class SettingRow(msgspec.Struct, frozen=True, kw_only=True):
     """A row of the settings table."""
 
     key: str
@@ -51,7 +51,7 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the value differs from the default."""
 
 
-def settings(tables: Mapping[str, Any]) -> list[Setting]:
+def settings(tables: Mapping[str, Any]) -> list[SettingRow]:
     """Returns a row with the value and default of every setting, for the report's settings table.
 
     `tables` is the run's configuration as nested dictionaries. Missing keys show their defaults.
@@ -62,7 +62,7 @@ def settings(tables: Mapping[str, Any]) -> list[Setting]:
     for key in [*defaults, *sorted(given.keys() - defaults.keys())]:
         default = _text(defaults[key]) if key in defaults else None
         value = _text(given[key]) if key in given else default or ""
-        rows.append(Setting(key=key, value=value, default=default, is_chosen=value != default))
+        rows.append(SettingRow(key=key, value=value, default=default, is_chosen=value != default))
     return rows
 
 
@@ -176,7 +176,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         RecordError: if the log cannot be read.
         ConfigError: if neither the log nor `run.toml` holds the configuration.
     """
-    sharing = Sharing(log, is_named=True)
+    sharing = Disclosure(log, is_named=True)
     log = sharing.log
     state = RunState.read(log, data := ReportData())
     outcome = state.outcome()

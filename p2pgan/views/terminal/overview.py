@@ -46,7 +46,7 @@ from p2pgan.views.diagnosis.findings import NAMED_MAX, Diagnosis
 from p2pgan.views.site_names import site_names
 from p2pgan.views.summary import NodeSummary, RunState, RunSummary
 from p2pgan.views.terminal.tables import quality_lines, table
-from p2pgan.views.troubles import Outage
+from p2pgan.views.troubles import InjectedFault
 
 Result = Mapping[str, Any]
 """The content of `summary.json`."""
@@ -304,7 +304,7 @@ def _head(summary: RunSummary) -> Iterator[str]:
     yield progress_text(summary)
 
 
-def _outages(outages: Sequence[Outage], most: int | None) -> Iterator[str]:
+def _outages(outages: Sequence[InjectedFault], most: int | None) -> Iterator[str]:
     for number, outage in enumerate(shown := outages[:most]):
         yield from _labeled("" if number else "simulated", str(outage))
         if outage.nodes[NAMED_MAX + 1 :]:

@@ -92,7 +92,7 @@ class _Passage(msgspec.Struct, gc=False):
     reason: str = ""
 
 
-class Accounts:
+class TransferAccounts:
     """Matches the sender's and receiver's records of each weight transfer, to find its outcome.
 
     Only unfinished transfers, and the latest ones that each sender gave up, stay in memory. Each

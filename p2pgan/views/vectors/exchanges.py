@@ -20,7 +20,7 @@ from p2pgan.record.rundir import Log, skimmed_gulps
 from p2pgan.record.schema import UNRECORDED, VECTORS, Record, kind_of
 from p2pgan.text.escaping import printable
 from p2pgan.views.site_names import ids_in
-from p2pgan.views.vectors.accounts import Accounts, Drop, OpenVectors
+from p2pgan.views.vectors.accounts import Drop, OpenVectors, TransferAccounts
 
 if TYPE_CHECKING:
     import numpy as np
@@ -131,7 +131,7 @@ class VectorTally:
         self._edges: dict[tuple[str, str], Edge] = {}
         self._staleness: dict[tuple[str, str], list[int]] = {}
         """Per edge: the sum of staleness in rounds, and the number of vectors."""
-        self._accounts = Accounts(ids)
+        self._accounts = TransferAccounts(ids)
         self._named: set[str] = set()
         self.writers: set[str] = set()
         """Nodes with a record of their own."""

@@ -3,7 +3,7 @@
 import pytest
 
 from p2pgan.comparison.cluster import engines
-from p2pgan.comparison.cluster.engines import Local, SchedulerError, Slurm, check_available
+from p2pgan.comparison.cluster.engines import LocalEngine, SchedulerError, Slurm, check_available
 from p2pgan.comparison.cluster.job import lock_of
 from p2pgan.comparison.cluster.options import Cluster
 from p2pgan.comparison.directory import try_lock
@@ -48,7 +48,7 @@ def test_jobs_whose_id_was_never_noted_are_found_by_name(slurm, tmp_path):
 
 
 def test_a_local_job_of_an_earlier_call_lives_while_it_holds_its_lock(tmp_path):
-    made, local = submitted(tmp_path, "local", "a"), Local(Cluster("local", 2))
+    made, local = submitted(tmp_path, "local", "a"), LocalEngine(Cluster("local", 2))
     with lock_of(made.order(0)).open("wb") as file:
         assert try_lock(file)
         assert local.statuses(made) == [("running", False)]

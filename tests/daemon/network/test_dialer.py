@@ -9,7 +9,7 @@ import zmq
 
 from p2pgan.daemon.network import sockets
 from p2pgan.daemon.network.dialer import Dialer
-from p2pgan.daemon.network.names import Found
+from p2pgan.daemon.network.names import LookupResult
 from p2pgan.daemon.network.sockets import allow_descriptors, has_room
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.overlay.addresses import with_host
@@ -91,7 +91,7 @@ def test_there_may_be_more_neighbors_than_zeromq_has_sockets_by_default(node, un
 @pytest.fixture
 def unknown(monkeypatch):
     """A dialer whose peer has a name that is never found, and a function that plays its pauses."""
-    resolver = Mock(find=lambda address: Found(problem="the name is not known"))
+    resolver = Mock(find=lambda address: LookupResult(problem="the name is not known"))
     monkeypatch.setattr("p2pgan.daemon.network.dialer.Resolver", lambda: resolver)
     clock = Mock(return_value=0.0)
     dialer = Dialer(Mock(), Mock(), Mock(), None, clock, print)

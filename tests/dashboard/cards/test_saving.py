@@ -14,7 +14,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 
 from p2pgan.dashboard.cards import saving
-from p2pgan.dashboard.cards.saving import Table
+from p2pgan.dashboard.cards.saving import ExportedTable
 from p2pgan.data.sheets import png_sheet
 from p2pgan.views.drawing.charts import figure_of
 
@@ -83,14 +83,14 @@ def texts(table):
 
 
 def test_a_long_table_says_how_many_rows_only_its_data_has():
-    table = Table(head=["n"], rows=[[n] for n in range(1000)])
+    table = ExportedTable(head=["n"], rows=[[n] for n in range(1000)])
     *_, last, rest = texts(table)
     assert (last, rest) == ("58", "and 941 more; the CSV file has all rows")
     assert len(list(table.data())) == 1000
 
 
 def test_small_print_is_a_column_of_its_own():
-    table = Table(head=["FID"], rows=[[5]], notes=[["(4 to 6)"]])
+    table = ExportedTable(head=["FID"], rows=[[5]], notes=[["(4 to 6)"]])
     assert list(table.data()) == [{"FID": 5, "FID note": "(4 to 6)"}]
     assert texts(table)[-1] == "5 (4 to 6)"
 

@@ -8,7 +8,7 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from p2pgan.dashboard.state.watched import MARGIN, Places, Playback, WatchedRun
+from p2pgan.dashboard.state.watched import MARGIN, MapPositions, Playback, WatchedRun
 from p2pgan.errors import RecordError
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.parts import old_part
@@ -198,7 +198,7 @@ def test_a_single_log_has_no_pictures_and_no_overlay(run, tmp_path):
 
 
 def test_the_overlay_fills_the_square():
-    places = Places(Overlay("path", nx.path_graph(5))).upto(5)
+    places = MapPositions(Overlay("path", nx.path_graph(5))).upto(5)
     assert places.min() >= MARGIN - 1e-9
     assert places.max() <= 1 - MARGIN + 1e-9
     assert np.ptp(places, axis=0).max() > 0.9
@@ -206,12 +206,12 @@ def test_the_overlay_fills_the_square():
 
 def test_y_points_down():
     """The first node of a ring is at the top."""
-    places = Places(Overlay("ring", nx.Graph(nx.cycle_graph(8), family="ring"))).upto(8)
+    places = MapPositions(Overlay("ring", nx.Graph(nx.cycle_graph(8), family="ring"))).upto(8)
     assert places[0, 1] == places[:, 1].min()
 
 
 def test_who_comes_later_takes_an_empty_place_and_nobody_moves():
-    places = Places(Overlay("ring", nx.cycle_graph(8)))
+    places = MapPositions(Overlay("ring", nx.cycle_graph(8)))
     before = places.upto(8).copy()
     after = places.upto(12)
     np.testing.assert_array_equal(after[:8], before)
@@ -220,8 +220,8 @@ def test_who_comes_later_takes_an_empty_place_and_nobody_moves():
 
 
 def test_without_an_overlay_the_first_is_in_the_middle():
-    assert Places(None).upto(1).tolist() == [[0.5, 0.5]]
-    assert Places(None).upto(0).shape == (0, 2)
+    assert MapPositions(None).upto(1).tolist() == [[0.5, 0.5]]
+    assert MapPositions(None).upto(0).shape == (0, 2)
 
 
 STOPPED = NodeStopped(reason="finished", iterations=1, rounds=1)
@@ -303,7 +303,7 @@ def test_a_link_ends_when_partial_views_replace_it(tmp_path, say, views, left):
 
 
 def test_workers_surround_a_coordinator_wherever_it_is_in_the_list():
-    places = Places(None)
+    places = MapPositions(None)
     places.surround(2, 4)
     assert places.form == "star"
     is_central = [list(place) == pytest.approx([0.5, 0.5]) for place in places.upto(4)]

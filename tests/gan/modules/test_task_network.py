@@ -29,7 +29,7 @@ from p2pgan.gan.modules.task_network import (
 )
 from p2pgan.gan.serialisation import packed
 from p2pgan.plan import own_step
-from p2pgan.plan.own_step import Batch, _read
+from p2pgan.plan.own_step import TaskBatch, _read
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*got no gradient")
 
@@ -322,7 +322,7 @@ def test_a_score_is_the_mean_over_held_out_examples_and_a_vote_that_over_trainin
 
 def test_a_short_batch_is_filled_up_only_if_the_task_has_no_finite_score_for_it():
     def measured(short):
-        return own_step._measured(lambda x: {"loss": x}, Batch(short, 1, lambda: 5))
+        return own_step._measured(lambda x: {"loss": x}, TaskBatch(short, 1, lambda: 5))
 
     assert [measured(1), measured(np.nan)] == [{"loss": 1}, {"loss": 5}]
 

@@ -14,8 +14,8 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring import quality as module
 from p2pgan.gan.scoring.quality import (
     FIGURES,
-    Copies,
-    Quality,
+    CopyCounts,
+    MeasuredQuality,
     Yardstick,
     class_divergence,
     class_histogram,
@@ -170,7 +170,7 @@ counts = st.integers(2, 10**5)
 @given(st.lists(numbers, min_size=8, max_size=8), counts, st.lists(numbers, max_size=12))
 def test_numbers_in_a_row_and_back(figures, count, shares):
     names = ("fid", "ms", "precision", "recall", "classes", "class_kl", "nearest", "sure")
-    quality = Quality(
+    quality = MeasuredQuality(
         **dict(zip(names, figures, strict=True)),
         samples=count,
         compared=count + 1,
@@ -179,7 +179,7 @@ def test_numbers_in_a_row_and_back(figures, count, shares):
     )
     row = quality.numbers()
     assert len(row) == FIGURES + len(shares)
-    again = Quality.of_numbers([float(number) for number in row])
+    again = MeasuredQuality.of_numbers([float(number) for number in row])
     np.testing.assert_equal(dataclasses.asdict(again), dataclasses.asdict(quality))
     assert isinstance(again.samples, int)
 
@@ -229,7 +229,7 @@ def images(count, seed):
 
 def copies(generated, tests, training):
     ratios = [Search([training]).matches([each]).ratios_K for each in (generated, tests)]
-    return Copies.by_ratios(*ratios, len(training))
+    return CopyCounts.by_ratios(*ratios, len(training))
 
 
 def test_training_images_among_the_tests_hide_no_copies():
@@ -258,4 +258,4 @@ def test_images_like_test_images_are_no_copies(tests):
     [(50, 1000, False), (51, 1000, True), (900, 3, False), (901, 3, True)],
 )
 def test_few_test_images_prove_less(near, tests, are_many):
-    assert Copies(images=1000, near=near, training=9, tests=tests).are_many is are_many
+    assert CopyCounts(images=1000, near=near, training=9, tests=tests).are_many is are_many

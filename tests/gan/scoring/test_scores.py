@@ -13,7 +13,7 @@ from p2pgan.data.datasets import load
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import (
-    Noise,
+    NoiseScales,
     Reference,
     activations,
     distance_to_noisy,
@@ -246,26 +246,26 @@ def means(generated, noise):
 @pytest.mark.parametrize("deviation", [0.5, 2.0, 4.0])
 def test_noise_makes_no_generator_look_better_than_it_is(deviation):
     flat = statistics(np.full(FEATURES, 3.0), 2)
-    exact, plain, corrected = means(flat, Noise(0.05, deviation))
+    exact, plain, corrected = means(flat, NoiseScales(0.05, deviation))
     assert plain < 0.85 * exact
     assert corrected == pytest.approx(exact, rel=0.2)
 
 
 def test_a_good_generator_stays_one():
-    exact, _, corrected = means(statistics(SCALES, 3), Noise(0.05, 0.5))
+    exact, _, corrected = means(statistics(SCALES, 3), NoiseScales(0.05, 0.5))
     assert exact < corrected < exact + 5
 
 
 def test_without_noise_it_is_fid():
     real, generated = statistics(SCALES, 0), statistics(SCALES[::-1], 1)
-    found = distance_to_noisy(real, Noise(0.0, 0.0), generated)
+    found = distance_to_noisy(real, NoiseScales(0.0, 0.0), generated)
     assert found == pytest.approx(frechet_distance(*real, *generated), rel=1e-6)
 
 
 def test_the_noise_in_a_mean_is_taken_off_its_squared_distance_but_never_below_0():
     zero, eye = torch.zeros(4).double(), torch.eye(4).double()
     for shift, wanted in ((3, 4 * (9 - 0.25)), (0.1, 0)):
-        found = distance_to_noisy((zero, eye), Noise(0.5, 0.0), (zero + shift, eye))
+        found = distance_to_noisy((zero, eye), NoiseScales(0.5, 0.0), (zero + shift, eye))
         assert found == pytest.approx(wanted)
 
 
@@ -275,11 +275,11 @@ def test_the_noise_in_a_covariance_does_not_make_a_blurred_generator_look_better
     noisy = real + 0.5 * symmetric(16, np.random.default_rng(0))
     exact = frechet_distance(zero, real, zero, eye)
     assert frechet_distance(zero, noisy, zero, eye) < 0.8 * exact
-    found = distance_to_noisy((zero, noisy), Noise(0.0, 0.5), (zero, eye))
+    found = distance_to_noisy((zero, noisy), NoiseScales(0.0, 0.5), (zero, eye))
     assert found == pytest.approx(exact, rel=0.1)
 
 
-@pytest.mark.parametrize(("noise", "wanted"), [(None, 2 * 9), (Noise(1.0, 0.0), 2 * 8)])
+@pytest.mark.parametrize(("noise", "wanted"), [(None, 2 * 9), (NoiseScales(1.0, 0.0), 2 * 8)])
 def test_the_fid_over_all_nodes_is_against_their_statistics_less_their_noise(noise, wanted):
     def pixels(images):
         return torch.ones(len(images), 1), images

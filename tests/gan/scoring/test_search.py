@@ -7,7 +7,7 @@ import pytest
 import torch
 
 from p2pgan.gan.scoring.alignment import ALTERATIONS, _Details, altered, blurred
-from p2pgan.gan.scoring.quality import Copies
+from p2pgan.gan.scoring.quality import CopyCounts
 from p2pgan.gan.scoring.search import Search, in_parts
 
 
@@ -31,7 +31,7 @@ def real(search):
 
 
 def near(ratios, real):
-    return Copies.by_ratios(ratios, real, len(TRAINING)).near
+    return CopyCounts.by_ratios(ratios, real, len(TRAINING)).near
 
 
 def test_copies_are_found_under_each_alteration_and_any_two(search, real):
@@ -63,7 +63,7 @@ def test_faint_images_are_not_accused_and_their_copies_are_found():
 def test_duplicates_among_the_real_images_hide_no_copies(real):
     search = Search(in_parts(np.concatenate([TRAINING, TRAINING[:1].repeat(20, 0)])))
     copies = search.matches(in_parts(TRAINING[:5])).ratios_K
-    found = Copies.by_ratios(copies, torch.cat([real, copies]), 120)
+    found = CopyCounts.by_ratios(copies, torch.cat([real, copies]), 120)
     assert (found.near, found.tests) == (5, 100)
 
 

@@ -264,7 +264,7 @@ def subject_of(whole, monkeypatch, tmp_path):
     given = SimpleNamespace(dataset=DATA, classes=("given",))
     monkeypatch.setattr(_audited_sites, "images_of", lambda *_: given)
     monkeypatch.setattr(_audited_sites, "site_names", lambda *_: {"0": "north", "1": "/b"})
-    monkeypatch.setattr(_audited_sites, "Sharing", Mock(return_value=Mock(names={"1": "south"})))
+    monkeypatch.setattr(_audited_sites, "Disclosure", Mock(return_value=Mock(names={"1": "south"})))
 
     def find(dataset, tests, table, *, is_pooled=False, path=None, place=None):
         monkeypatch.setattr(_audited_sites, "remembered", lambda *_: place)

@@ -23,7 +23,7 @@ from p2pgan.images.joint.losses import (
     relative_errors,
 )
 from p2pgan.images.joint.masks import fitting_masks, misfit, segmenting_loss
-from p2pgan.images.joint.prior.sharing import Sharing
+from p2pgan.images.joint.prior.sharing import ProfileShare
 from p2pgan.images.joint.shampoo import Shampoo, step_all
 from p2pgan.images.joint.views import View
 
@@ -61,7 +61,7 @@ class Site:
         self.squares, self.drift = deepcopy(self.change), deepcopy(self.change)
         self.steps, self.age, self.table = 0, 0, {}
         self.heard, self.silent, self.training, self.kept = {}, [], [], None
-        self.sharing = Sharing(examples.profile, slot, examples.frames)
+        self.sharing = ProfileShare(examples.profile, slot, examples.frames)
         self.last_round, self.has_masks = None, examples.masks is not None
 
     def round(self, length):

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.family import Finding
+from p2pgan.gan.family import OddSite
 from p2pgan.images.joint.disagreement import Summary, findings, taught_classes
 from tests.images.stand_ins import DESCRIBED, blank_generator
 
@@ -61,19 +61,19 @@ def test_classes_that_look_alike_everywhere_pass(seed):
 def test_the_site_with_wrong_labels_is_named_with_its_classes(seed, looks):
     sites, odd = sites_of(seed, count=3 + seed % 3), f"s{seed % 3}"
     sites[odd] = relabeled(sites[odd], looks)
-    assert found_in(sites) == [Finding(odd, [one for one in sites if one != odd], looks)]
+    assert found_in(sites) == [OddSite(odd, [one for one in sites if one != odd], looks)]
 
 
 def test_a_site_with_one_class_is_named_if_that_is_plainly_another():
     sites = sites_of(0, shift=0)
     sites["s1"] = {0: sites["s1"][3]}
-    assert found_in(sites) == [Finding("s1", ["s0", "s2"], {0: 3})]
+    assert found_in(sites) == [OddSite("s1", ["s0", "s2"], {0: 3})]
 
 
 def test_two_sites_that_contradict_each_other_give_one_finding():
     sites = sites_of(0, count=2, classes=2)
     sites["s0"] = relabeled(sites["s0"], {0: 1, 1: 0})
-    assert found_in(sites) == [Finding("s1", ["s0"], {0: 1, 1: 0})]
+    assert found_in(sites) == [OddSite("s1", ["s0"], {0: 1, 1: 0})]
 
 
 def test_a_site_is_not_blamed_for_a_class_that_it_shares_with_the_wrong_site_alone():
@@ -89,7 +89,7 @@ def test_a_site_of_negatives_is_named_as_such(seed, classes):
     sites = sites_of(seed, classes=classes, shift=0.2)
     for descriptions in sites["s0"].values():
         descriptions[:, SIGNED] *= -1
-    assert found_in(sites) == [Finding("s0", ["s1", "s2"], {})]
+    assert found_in(sites) == [OddSite("s0", ["s1", "s2"], {})]
 
 
 def test_a_bright_site_is_no_negative_of_a_dark_one():

@@ -9,7 +9,7 @@ import torch
 from scipy.spatial.distance import cosine
 
 from p2pgan.gan.losses import loss
-from p2pgan.images.joint.examples import Described
+from p2pgan.images.joint.examples import DescribedImages
 from p2pgan.images.joint.losses import (
     WEIGHTS,
     Look,
@@ -144,7 +144,7 @@ def test_the_heads_learn_from_both_batches_and_the_generator_from_its_own():
     judge = SimpleNamespace(module=lambda maps, codes: [maps[0], codes[:, 0]])
     real, fake = (
         (
-            Described(None, torch.full((2, DESCRIBED), second), torch.arange(2)),
+            DescribedImages(None, torch.full((2, DESCRIBED), second), torch.arange(2)),
             [torch.full((2,), first)],
         )
         for first, second in ((0.5, 0.75), (-0.25, 2.0))

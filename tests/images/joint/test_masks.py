@@ -12,7 +12,7 @@ from p2pgan.config.image_form import VOID
 from p2pgan.gan.scoring.utility import dice_by_label, overlap_loss
 from p2pgan.images.example_sites import drawn_shapes
 from p2pgan.images.joint import masks
-from p2pgan.images.joint.examples import Described
+from p2pgan.images.joint.examples import DescribedImages
 from p2pgan.images.joint.networks import JointGenerator, new_joint
 from p2pgan.images.joint.small_groups import SmallGroups
 from p2pgan.images.joint.views import CENTERED, View, crops_of
@@ -39,7 +39,7 @@ def seen_shapes(seed, side, reads_features):
     rng, generator = np.random.default_rng(seed), JointGenerator(1, side, 0, 2)
     drawn = torch.tensor(drawn_shapes(seed, 3, (1, 2), side)[1]).long()
     site = replace(examples_of([8]), generator=generator, stages=list)
-    batch = Described(drawn[:, None] - 1.0, torch.tensor(rng.random((3, 2), "f")), None)
+    batch = DescribedImages(drawn[:, None] - 1.0, torch.tensor(rng.random((3, 2), "f")), None)
     sight = site.sight(batch, View.of(side, rng.random(6, "f").tolist(), seed % 8, site.device))
     judge = nn.Module()
     judge.segmenters = nn.ModuleList(Reader(reads_features) for _ in range(crops_of(side)))

@@ -13,8 +13,8 @@ from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.size_table import AGE_UNIT, WARM_UP, SizeTable
 from p2pgan.images.joint.descent import Descent
-from p2pgan.images.joint.examples import Described
-from p2pgan.images.joint.md_gan_step import Answer, JointCritic, JointSource, Stage
+from p2pgan.images.joint.examples import DescribedImages
+from p2pgan.images.joint.md_gan_step import Answer, BatchUse, JointCritic, JointSource
 from tests.images.stand_ins import DESCRIBED, examples_of
 
 
@@ -30,14 +30,14 @@ def judge_of(steps):
     )
 
 
-@pytest.mark.parametrize("stage", Stage)
+@pytest.mark.parametrize("stage", BatchUse)
 def test_a_worker_answers_each_stage_and_trains_its_heads_only_after_the_warm_up(stage):
     examples, steps = examples_of([6, 0, 6]), []
     fake, _ = examples.batch(examples.drawn(np.random.default_rng(0), 2))
     fake.images.mul_(0.5)
     answer, loss_d, loss_g = worker_of(examples).answer(judge_of(steps), stage, fake)
-    assert answer.gradient.any() == bool(loss_g) == (stage is not Stage.BLANK)
-    assert len(steps) == bool(loss_d) == (stage >= Stage.FULL)
+    assert answer.gradient.any() == bool(loss_g) == (stage is not BatchUse.BLANK)
+    assert len(steps) == bool(loss_d) == (stage >= BatchUse.FULL)
     assert answer.sizes_K1.equal(examples.sizes_K1)
     told = examples.clusters.means_GD[1]
     torch.testing.assert_close(answer.class_means_KD[2], told, atol=0.125, rtol=0)
@@ -50,9 +50,9 @@ def test_the_gradient_of_the_warm_up_points_at_the_request_whatever_the_sites_im
     images, asked = torch.rand(2, 1, 8, 8), torch.rand(2, DESCRIBED)
     one, other = examples_of([6]), examples_of([20, 7])
     other.images[:] = np.random.default_rng(seed).integers(256, size=other.images.shape)
-    batches = (Described(images.clone(), asked, torch.zeros(2)) for _ in range(2))
+    batches = (DescribedImages(images.clone(), asked, torch.zeros(2)) for _ in range(2))
     first, second = (
-        worker_of(site).answer(None, Stage.WARM_UP, next(batches)) for site in (one, other)
+        worker_of(site).answer(None, BatchUse.WARM_UP, next(batches)) for site in (one, other)
     )
     assert first[0].gradient.equal(second[0].gradient)
     misses = (images.flatten(1)[:, :DESCRIBED] - asked)[:, :-1]
@@ -65,11 +65,11 @@ def test_real_images_reach_the_gradient_only_through_the_heads():
     def gradient(site, stage):
         judge = judge_of([])
         judge.trained[0].data.zero_()
-        fake = Described(images.clone(), asked, labels)
+        fake = DescribedImages(images.clone(), asked, labels)
         return worker_of(site).answer(judge, stage, fake)[0].gradient
 
     torch.testing.assert_close(
-        gradient(examples_of([20]), Stage.FULL), gradient(examples_of([6]), Stage.WARM_UP)
+        gradient(examples_of([20]), BatchUse.FULL), gradient(examples_of([6]), BatchUse.WARM_UP)
     )
 
 
@@ -128,14 +128,14 @@ def answer_of(velocity=1.0, mean=0.0, spread=0.0):
 
 def test_a_worker_gets_a_blank_batch_then_its_requests_and_all_losses_after_the_warm_up(steps):
     source, table = source_of()
-    assert source.generate("a")[0] is Stage.BLANK
+    assert source.generate("a")[0] is BatchUse.BLANK
     source.learn({"a": answer_of(mean=0.5)})
-    for age, wanted in {WARM_UP - 1: Stage.WARM_UP, WARM_UP: Stage.FULL}.items():
+    for age, wanted in {WARM_UP - 1: BatchUse.WARM_UP, WARM_UP: BatchUse.FULL}.items():
         table.age.fill_(age / AGE_UNIT)
         stage, batch = source.generate("a")
         assert stage is wanted
         assert (batch.descriptions_BD == 0.5).all()
-    assert source.generate("b")[0] is Stage.BLANK
+    assert source.generate("b")[0] is BatchUse.BLANK
     source.learn({"a": answer_of()})
     assert steps[1].gradient.count_nonzero() > steps[0].gradient.count_nonzero()  # the decoder's
 

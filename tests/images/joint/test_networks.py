@@ -12,7 +12,7 @@ from p2pgan.images.joint import conditioning
 from p2pgan.images.joint import losses as joint_losses
 from p2pgan.images.joint.conditioning import Describer
 from p2pgan.images.joint.networks import JointGenerator, new_joint
-from p2pgan.images.joint.replay import Attendance
+from p2pgan.images.joint.replay import TrainingSites
 from p2pgan.pixels import to_float
 
 
@@ -119,7 +119,7 @@ def test_the_spectrum_finds_a_wave_in_its_band():
 
 
 def test_a_site_is_silent_while_its_clock_stands():
-    attendance, seen = Attendance(patience=20), []
+    attendance, seen = TrainingSites(patience=20), []
     clocks = [8, 16, 16.4, 16.5, 16.5, 16.5, 3, 11]  # it stops, and later starts anew
     for round_, clock in enumerate(clocks):
         has_fallen = attendance.note({5: clock, 9: 8.0 * round_ + 8}, 8 * round_)
@@ -129,7 +129,7 @@ def test_a_site_is_silent_while_its_clock_stands():
 
 @pytest.mark.parametrize("slowness", [5, 12, 30])
 def test_a_slow_site_falls_silent_at_most_once_until_it_leaves(slowness):
-    attendance = Attendance(patience=64)
+    attendance = TrainingSites(patience=64)
     falls = [attendance.note({5: 8.0 * (n // slowness)}, 8 * n) for n in range(200)]
     assert sum(falls) == (8 * slowness > 64)
     assert attendance.note({5: 8.0 * (199 // slowness)}, 8 * 300)

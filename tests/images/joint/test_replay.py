@@ -124,7 +124,7 @@ def test_the_centers_take_plain_steps_whatever_the_rate(rate, number):
 
 @pytest.mark.parametrize(("pause", "patience"), [(4, 20), (15, 30), (1000, 512)])
 def test_a_site_is_silent_after_twice_its_longest_pause_within_limits(pause, patience):
-    attendance = replay.Attendance(20)
+    attendance = replay.TrainingSites(20)
     for clock, now in enumerate([0, pause, pause + 1]):
         attendance.note({3: clock}, now)
     assert not attendance.note({3: 2}, pause + patience)
@@ -132,7 +132,7 @@ def test_a_site_is_silent_after_twice_its_longest_pause_within_limits(pause, pat
 
 
 def test_a_second_site_that_falls_silent_is_news_and_one_that_returns_is_not():
-    attendance = replay.Attendance(10)
+    attendance = replay.TrainingSites(10)
     attendance.note({1: 5, 2: 5}, 0)
     attendance.note({1: 5, 2: 6}, 1)
     assert [attendance.note({1: 5, 2: 6}, now) for now in (10, 11, 12)] == [True, True, False]

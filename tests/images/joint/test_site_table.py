@@ -18,7 +18,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.size_table import AGE_UNIT, Merger
 from p2pgan.images.joint.family import JointFamily
 from p2pgan.images.joint.networks import JointGenerator
-from p2pgan.images.joint.replay import Attendance
+from p2pgan.images.joint.replay import TrainingSites
 from p2pgan.images.joint.site_table import SiteTable, Tenure, are_alike, keeping_newest_rows
 from p2pgan.overlay.files import from_node_link
 from p2pgan.plan.merging import RowKeeper
@@ -213,7 +213,7 @@ def test_a_site_that_starts_afresh_and_never_trains_is_missing(pair):
 
 def test_a_damaged_site_table_leaves_the_rows_usable_and_the_own_one_whole(pair):
     (own, other), rng = pair, np.random.default_rng(0)
-    start, attendance = own.vector.clone(), Attendance(1)
+    start, attendance = own.vector.clone(), TrainingSites(1)
     values = [np.nan, np.inf, -np.inf, -1, -1 / AGE_UNIT, 0, 1e-40, 2e-6, 1, 3e38]
     for now in range(100):
         own.vector.copy_(start)

@@ -6,7 +6,7 @@ import torch
 from scipy.linalg import sqrtm
 
 from p2pgan.images.joint import transport
-from p2pgan.images.joint.transport import Moments, Transport
+from p2pgan.images.joint.transport import GaussianTransport, TokenMoments
 
 CLASSES, WIDTH = 2, 5
 
@@ -28,7 +28,7 @@ class Source:
 
 
 def aimed(tokens, classes):
-    moments, result = Moments(CLASSES), Transport()
+    moments, result = TokenMoments(CLASSES), GaussianTransport()
     for piece in zip(tokens.split(7), classes.split(7), strict=True):
         moments.add(*piece)
     result.aim(moments, is_new=True)

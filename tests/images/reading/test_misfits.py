@@ -8,7 +8,7 @@ import pytest
 from p2pgan.config.image_form import Levels, ReadingPlan, Window
 from p2pgan.images.reading.plan import Reading, misfits, pixel_lines
 from p2pgan.images.reading.rules import Rules
-from p2pgan.images.reading.survey import Findings
+from p2pgan.images.reading.survey import ImageFacts
 
 GRAY, COLOR = (1, 32, 32), (3, 32, 32)
 NONE, NARROW, WIDE = (
@@ -19,7 +19,7 @@ DEEP = {"levels": [[Levels("integers", 5, 900)]] * 3}
 
 
 def reading(given=None, derived=NONE, **facts):
-    found = Findings(Counter({(20, 30): 100}), ratios=Counter({1.5: 100}), **facts)
+    found = ImageFacts(Counter({(20, 30): 100}), ratios=Counter({1.5: 100}), **facts)
     return Reading(found, Rules(), given or derived, given, derived)
 
 

@@ -7,7 +7,7 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.errors import DataError
 from p2pgan.images.reading.fitting import FittedImages
 from p2pgan.images.reading.held_out import Sparing, with_enough_tests
-from p2pgan.images.reading.patients import Groups, grouped, tell
+from p2pgan.images.reading.patients import PatientIds, grouped, tell
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.tree import ImageEntry
 from p2pgan.images.reading.words import may_be_patients
@@ -164,7 +164,7 @@ def test_patients_stay_together_only_if_the_largest_leaves_two_images_for_tests(
     ],
 )
 def test_the_user_is_told_what_the_split_really_keeps_together(names, words):
-    said, found = [], Groups("patient", names, [name and "folders" for name in names])
+    said, found = [], PatientIds("patient", names, [name and "folders" for name in names])
     tell(found, [True, True, False, False], said.append)
     assert [words in line for line in said] == [True]
 

@@ -19,7 +19,7 @@ from p2pgan.images.loading import own_images
 from p2pgan.images.reading import tiff
 from p2pgan.images.reading.rules import Rules
 from p2pgan.images.reading.sources import findings_of, images_at, survey_sites
-from p2pgan.images.reading.survey import Findings
+from p2pgan.images.reading.survey import ImageFacts
 from p2pgan.views.pictures import rows_figure
 from tests.images.reading.formats import (
     FORMATS,
@@ -563,7 +563,7 @@ def test_images_along_the_last_axis_are_a_question(tmp_path, rng):
 @pytest.mark.parametrize("seed", range(5))
 def test_the_median_size_is_that_of_a_real_image_however_the_images_are_turned(seed):
     sizes = np.random.default_rng(seed).integers(8, 300, (21, 2)).tolist()
-    _, *median = Findings(Counter(map(tuple, sizes))).shape(Rules())
+    _, *median = ImageFacts(Counter(map(tuple, sizes))).shape(Rules())
     assert median in sizes
     assert min(median) == np.median(np.min(sizes, 1))
 

@@ -12,7 +12,7 @@ from p2pgan.config.exchange import FederatedConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import RemoteProtocolError
-from p2pgan.mixing.secure_keys import KeyPair
+from p2pgan.mixing.secure_keys import AgreementKeys
 from p2pgan.node.wire import NodeKeys
 from p2pgan.node.work.fl_gan import (
     MaskedModelWork,
@@ -179,7 +179,7 @@ def test_workers_with_keys_need_those_of_all_others(tmp_path):
     experiment = experiment_of(tmp_path)
     team = Team(experiment, tmp_path)
     secrets = {node: urandom(32) for node in experiment.nodes}
-    public = {node: KeyPair(secret).public for node, secret in secrets.items()}
+    public = {node: AgreementKeys(secret).public for node, secret in secrets.items()}
     for node in experiment.nodes:
         keys = NodeKeys(secret=secrets[node], public_of=public.get)
         seat = dataclasses.replace(seat_of(node, tmp_path / node), keys=keys)

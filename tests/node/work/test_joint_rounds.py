@@ -5,7 +5,7 @@ import pytest
 from p2pgan.images.joint.step import JointTask
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.fl_gan import UpdateWork
-from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
+from p2pgan.node.work.gossip import CohortRow, CohortWork, own_cohort
 from p2pgan.protocol.frames import Arrival
 from p2pgan.sim.parallel.workers import WorkerPool
 from p2pgan.types import NETS
@@ -75,7 +75,7 @@ def test_a_worker_whose_round_was_cut_short_begins_the_next_one_anew(sites, tmp_
 def test_a_newcomer_in_a_forked_process_keeps_the_same_rounds(plan, tmp_path):
     pool, states = WorkerPool(plan, plan.nodes, 2), []
     try:
-        for row in (Row(pool, 0), own_cohort(plan, "0")):
+        for row in (CohortRow(pool, 0), own_cohort(plan, "0")):
             work = CohortWork(plan, seat_of("0", tmp_path / "a"), row)
             work.adopt(networks(plan, purpose="gift", number=PERIOD - 1))
             work.train(1)

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.coordinator.md_gan import Placement
+from p2pgan.protocol.coordinator.md_gan import Holders
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Expect, Move, Release
@@ -27,7 +27,7 @@ def core_of():
 @pytest.fixture
 def placement(core):
     """a has 0, b has 1, c is idle."""
-    made = Placement(core, 2)
+    made = Holders(core, 2)
     for worker, slot in (("a", 0), ("b", 1), ("c", None)):
         made.told(worker, slot, 0)
     return made
@@ -155,7 +155,7 @@ steps = st.lists(
 
 @given(steps)
 def test_no_word_and_no_order_of_words_makes_a_contradiction(steps):
-    placement = Placement(core_of(), 2)
+    placement = Holders(core_of(), 2)
     for kind, worker, slot, number in steps:
         lost, places = placement.lost(), placement.places()
         if kind == "told":
@@ -176,7 +176,7 @@ def test_no_word_and_no_order_of_words_makes_a_contradiction(steps):
 
 
 def test_two_workers_without_a_link_both_keep_their_discriminators():
-    placement = Placement(core_of(), 2)
+    placement = Holders(core_of(), 2)
     for slot, worker in enumerate("AB"):
         placement.told(worker, slot, 0)
     placement.move({0: "B", 1: "A"}, round=1)

@@ -4,7 +4,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip.last_mean import LastMean
 from p2pgan.protocol.gossip.pace import Pace
-from p2pgan.protocol.gossip.shared_work import ROUND, Record
+from p2pgan.protocol.gossip.shared_work import ROUND, Contribution
 from p2pgan.protocol.messages import Branch, Offer
 from p2pgan.protocol.settings import LastStepSettings
 from tests.protocol.cores import Node, arrival_from
@@ -87,7 +87,7 @@ class Summing(Node):
             wait_s=wait_s,
         )
         self.mean = LastMean(self.core, step, self.neighborhood, self.exchanges)
-        self.mean.count_by(Record(progress or 0, progress or 0, is_in_step=True), None)
+        self.mean.count_by(Contribution(progress or 0, progress or 0, is_in_step=True), None)
         self.mean.begin(trained_s, transfer_s, is_sound=progress is not None)
 
     def hear(self, peer, root, state="summing", **fields):

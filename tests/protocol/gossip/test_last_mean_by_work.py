@@ -3,7 +3,7 @@
 import pytest
 
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip.shared_work import ROUND, Record
+from p2pgan.protocol.gossip.shared_work import ROUND, Contribution
 from tests.protocol.cores import arrival_from
 from tests.protocol.gossip.nodes import WAIT_S, Summing
 
@@ -15,7 +15,7 @@ class Weighed(Summing):
 
     def __init__(self, part=1.0, suspects=(), progress=RUN):
         super().__init__(members="ABCDEF")
-        self.mean.count_by(Record(progress, int(part * RUN), is_in_step=True), suspects)
+        self.mean.count_by(Contribution(progress, int(part * RUN), is_in_step=True), suspects)
         self.mean.begin(0.0, is_sound=True)
 
     def hear(self, peer, root, state="summing", **fields):

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip.strategies import PATIENCE, Pairs
+from p2pgan.protocol.gossip.strategies import PATIENCE, AdPsgd
 from p2pgan.protocol.messages import Refuse
 from tests.protocol.cores import Node, arrival_from
 from tests.protocol.party import Party
@@ -309,7 +309,7 @@ def requests(party):
 
 def trained_once():
     node = Node(exchange="pair")
-    pairs = Pairs(*node.parts)
+    pairs = AdPsgd(*node.parts)
     pairs.take(1)
     return node, pairs
 

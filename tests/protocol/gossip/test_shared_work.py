@@ -3,7 +3,7 @@
 import pytest
 
 from p2pgan.protocol.checkpoints import PeerState
-from p2pgan.protocol.gossip.shared_work import ROUND, Record
+from p2pgan.protocol.gossip.shared_work import ROUND, Contribution
 from p2pgan.protocol.messages import Standing
 from tests.protocol.gossip.nodes import Paired
 
@@ -33,13 +33,13 @@ class Guarded(Paired):
 
 def test_training_after_three_missed_meetings_sets_a_node_back_until_its_next_merge():
     node = Guarded()
-    assert node.pairs.record == Record(0, 0, is_in_step=False)
+    assert node.pairs.record == Contribution(0, 0, is_in_step=False)
     node.meet_and_merge(1)
     node.train_alone(range(2, 7))
-    assert node.pairs.record == Record(ROUND, 3 * ROUND, is_in_step=False)
+    assert node.pairs.record == Contribution(ROUND, 3 * ROUND, is_in_step=False)
     assert (node.pairs.lag.trained, node.pairs.lag.unshared) == (3 * ROUND, 2 * ROUND)
     node.meet_and_merge(7)
-    assert node.pairs.record == Record(3 * ROUND, 3 * ROUND, is_in_step=True)
+    assert node.pairs.record == Contribution(3 * ROUND, 3 * ROUND, is_in_step=True)
 
 
 @pytest.mark.parametrize(("confirmed", "lead"), [(0, 0), (2, 2), (3, 3), (9, 4)])

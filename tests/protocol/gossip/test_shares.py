@@ -5,7 +5,7 @@ import pytest
 from p2pgan.protocol import frames
 from p2pgan.protocol.gossip.shared_work import (
     ROUND,
-    Record,
+    Contribution,
     blend,
     composition_of,
     credible_weight,
@@ -32,7 +32,7 @@ from tests.protocol.cores import arrival_from
     ids=["usual", "a liar", "only a liar", "late", "nearly in step", "stale", "untrained"],
 )
 def test_the_weight_is_the_share_of_merged_work(progress, work, is_in_step, claims, weight):
-    record = Record(progress * ROUND, work * ROUND, is_in_step)
+    record = Contribution(progress * ROUND, work * ROUND, is_in_step)
     assert record.weight(record.lead([one * ROUND for one in claims])) == pytest.approx(weight)
 
 
@@ -90,5 +90,5 @@ def test_listed_shares_count_only_among_members_and_sum_to_one():
 @pytest.mark.parametrize("behind", [30, 45, 59])
 def test_a_weight_tells_how_far_behind_its_networks_are(behind):
     lead = 60 * ROUND
-    weight = Record(lead - behind * ROUND, lead, is_in_step=False).weight(lead)
+    weight = Contribution(lead - behind * ROUND, lead, is_in_step=False).weight(lead)
     assert lag_max(weight, lead) == pytest.approx(behind * ROUND)

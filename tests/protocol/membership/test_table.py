@@ -10,7 +10,7 @@ from p2pgan.protocol.membership.table import (
     MAX_MEMBERS,
     SUSPICION_TIMER,
     MemberTable,
-    Suspicions,
+    SuspicionDeadlines,
     joined,
     least_s,
     remaining_s,
@@ -131,7 +131,7 @@ def core():
 
 
 def test_confirmations_shorten_what_is_left(core):
-    suspicions = Suspicions(core, PRESETS["local"])
+    suspicions = SuspicionDeadlines(core, PRESETS["local"])
     suspicions.begin("x")
     suspicions.weigh("x", doubters=1, around=8, members=8)
     assert core.take() == [do.SetTimer(name=SUSPICION_TIMER, at_s=18.0)]
@@ -143,7 +143,7 @@ def test_confirmations_shorten_what_is_left(core):
 
 
 def test_a_suspicion_ends(core):
-    suspicions = Suspicions(core, PRESETS["local"])
+    suspicions = SuspicionDeadlines(core, PRESETS["local"])
     suspicions.begin("x")
     suspicions.weigh("x", doubters=1, around=1, members=8)
     suspicions.validate("x")

@@ -4,7 +4,7 @@ import msgspec
 import numpy as np
 from scipy.sparse import csr_array
 
-from p2pgan.mixing.averaging import Rows
+from p2pgan.mixing.averaging import MixingMatrix
 from p2pgan.record.schema import (
     VectorDropped,
     VectorJudged,
@@ -112,7 +112,7 @@ def test_a_pair_that_is_judged_adopted_or_dropped_was_sent_and_received():
 def test_weights_of_a_matrix_are_told():
     log = ExchangeLog(NODES, 1, ("G",), 8, "mass")
     weights = csr_array(np.array([[0.7, 0.3, 0.0], [0.0, 1.0, 0.0], [0.1, 0.2, 0.7]]))
-    found = list(log.between_nodes([[1], [], [0, 1]], Rows(weights, np.arange(3))))
+    found = list(log.between_nodes([[1], [], [0, 1]], MixingMatrix(weights, np.arange(3))))
     mixed = [row for row in rows(found) if row[3]]
     assert mixed == [
         ("a", "VectorMixed", "b", 0.3),

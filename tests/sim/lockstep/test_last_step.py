@@ -11,7 +11,7 @@ from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
-from p2pgan.mixing.last_step import JUDGING_ROUNDS, WORST, Book, Schedule
+from p2pgan.mixing.last_step import JUDGING_ROUNDS, WORST, Book, ElectionSchedule
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.schema import (
     Agreed,
@@ -209,7 +209,7 @@ def elected(fids, judging, later):
     """Holds a vote in which all judges give node `i` the score `fids[i]`; returns its records."""
     nodes = tuple(map(str, range(len(fids))))
     plan = SimpleNamespace(nodes=nodes, judge=lambda vector_P, node: float(vector_P[0]))
-    schedule = Schedule(spread=2)
+    schedule = ElectionSchedule(spread=2)
     election = Election(plan, all_nodes(plan), torch.tensor(fids)[:, None], schedule)
     rounds = [
         [*election.play(round_, arrivals, ExchangeLog(nodes, round_, NETS, 1))]
@@ -283,7 +283,7 @@ def test_a_generator_is_scored_on_the_data_of_its_judge():
     nodes = ("0", "1", "2")
     plan = SimpleNamespace(nodes=nodes, judge=lambda vector_P, node: float(vector_P[0]) + int(node))
     generators_NP = torch.tensor([[10.0], [20.0], [30.0]])
-    election = Election(plan, all_nodes(plan), generators_NP, Schedule(spread=2))
+    election = Election(plan, all_nodes(plan), generators_NP, ElectionSchedule(spread=2))
     entries = election.play(1, [[1, 2], [2], [0]], ExchangeLog(nodes, 1, NETS, 1))
     scores = {(node, one.peer): one.score for node, one in entries if isinstance(one, VectorJudged)}
     assert scores == {("0", "1"): 20, ("0", "2"): 30, ("1", "2"): 31, ("2", "0"): 12}

@@ -14,7 +14,7 @@ from p2pgan.gan.models import model
 from p2pgan.gan.training_step import Batch
 from p2pgan.node.md_gan import Parties
 from p2pgan.plan.prepare import prepare
-from p2pgan.sim.lockstep.md_gan import Panel, WorkerData, panels_of
+from p2pgan.sim.lockstep.md_gan import StackedDiscriminators, WorkerData, panels_of
 
 PAIR = model("mlp-digits")
 SIZE = PAIR.discriminator.size
@@ -29,7 +29,7 @@ def parties(loss="nonsaturating", **settings):
 
 
 def panel_of(side, *slots):
-    return Panel(side, side.network(0), slots)
+    return StackedDiscriminators(side, side.network(0), slots)
 
 
 def some(count, seed):

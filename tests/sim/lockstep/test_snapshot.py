@@ -8,7 +8,7 @@ import pytest
 from p2pgan.api.resuming import resumed
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.plan.start import begin
-from p2pgan.record.parts import Lines
+from p2pgan.record.parts import LogLines
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.request.sources import Sources
 from p2pgan.sim.lockstep import run as snapshot
@@ -69,7 +69,7 @@ def files(done, pattern="*.*"):
 
 
 def log(done):
-    lines = b"".join(chunk.lines for chunk in iter(Lines(done.directory.events).take, None))
+    lines = b"".join(chunk.lines for chunk in iter(LogLines(done.directory.events).take, None))
     times = dict.fromkeys(("wall", "time_s", "train_s", "exchange_s", "commit"))
     return [json.loads(line) | times for line in lines.splitlines()]
 
@@ -157,7 +157,7 @@ def test_a_job_that_loses_the_race_for_a_folder_writes_nothing(tmp_path, simulat
 def stored(tmp_path):
     """A directory with the state of two processes."""
     directory, data = RunDirectory(tmp_path), snapshot.data_digest(small_plan("overlay=complete"))
-    head = snapshot.Head(ranks=2, data=data, records=7, wall_s=1.5, samples=[])
+    head = snapshot.StateHead(ranks=2, data=data, records=7, wall_s=1.5, samples=[])
     snapshot.write(directory, head, [("0/0", b"first"), ("1/0", b"second"), ("1/1", b"third")])
     return directory
 

@@ -9,7 +9,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol.messages import Leave, LeaveAck
 from p2pgan.sim.virtual.links import Delivery
 from p2pgan.sim.virtual.network import HELLO_BYTES, SimulatedWire
-from p2pgan.sim.virtual.timeline import Timeline
+from p2pgan.sim.virtual.timeline import Agenda
 
 LOST = ()
 
@@ -39,7 +39,7 @@ class Party:
     """Nodes that all know each other, and all that they have heard, with its time."""
 
     def __init__(self, nodes="ab", latency_s=0.0, late="", *, forgets=False):
-        self.timeline, self.script = Timeline(), Script(latency_s)
+        self.timeline, self.script = Agenda(), Script(latency_s)
         self.heard = {node: [] for node in nodes}
         self.up = set()
         self.suspended = set()

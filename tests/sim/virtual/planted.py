@@ -10,7 +10,7 @@ from p2pgan.protocol.gossip.strategies import PushSum
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.joins_and_deaths import Rewiring
 from p2pgan.protocol.membership.swim import Membership
-from p2pgan.protocol.membership.table import RumorQueues, Suspicions
+from p2pgan.protocol.membership.table import RumorQueues, SuspicionDeadlines
 from p2pgan.protocol.vectors.exchanges import Exchanges
 from p2pgan.sim.virtual.hardware import Disk
 from p2pgan.sim.virtual.network import SimulatedWire
@@ -128,7 +128,7 @@ def refutes_nothing(patch):
 
 def suspects_for_ever(patch):
     """A suspect is never given up."""
-    patch.setattr(Suspicions, "take", lambda self: [])
+    patch.setattr(SuspicionDeadlines, "take", lambda self: [])
 
 
 def tables_never_compared(patch):

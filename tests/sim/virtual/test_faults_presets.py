@@ -13,7 +13,7 @@ from p2pgan.sim.virtual.faults import (
     LENGTHS,
     RATES,
     RUN_S,
-    Range,
+    LogRange,
     resolved,
 )
 
@@ -138,5 +138,5 @@ def test_every_form_of_a_text_comes(key, forms):
 
 def test_values_are_as_a_person_would_give_them():
     rng = np.random.default_rng(0)
-    values = [Range(0.001, 1000).draw(rng) for _ in range(100)]
+    values = [LogRange(0.001, 1000).draw(rng) for _ in range(100)]
     assert all(float(f"{value:.3g}") == value for value in values)

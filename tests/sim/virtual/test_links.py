@@ -14,8 +14,8 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.seeds import EVERYONE, position, stream
 from p2pgan.sim.virtual.links import (
     HELD_ROUNDS,
+    BusyLine,
     Delivery,
-    Line,
     Links,
     PerMachine,
     Unlimited,
@@ -312,7 +312,7 @@ def test_no_line_carries_more_than_it_can(sent, home):
 
 
 def test_a_gap_is_used_only_by_what_fits():
-    line = Line()
+    line = BusyLine()
     assert line.take(2, 10, 0) == 10
     assert line.take(4, 5, 0) == 5
     assert line.take(2, 5, 0) == 12
@@ -327,7 +327,7 @@ def test_a_gap_is_used_only_by_what_fits():
 @given(st.lists(st.tuples(st.integers(1, 9), st.integers(0, 30), st.integers(0, 3)), max_size=30))
 def test_a_line_gives_the_first_gap(orders):
     """Against a naive model that looks at every second."""
-    line, taken, now = Line(), set[int](), 0
+    line, taken, now = BusyLine(), set[int](), 0
     for length, ahead, later in orders:
         now += later
         start = now + ahead

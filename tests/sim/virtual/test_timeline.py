@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.sim.virtual.timeline import Timeline, Timers
+from p2pgan.sim.virtual.timeline import Agenda, Timers
 
 INSTANTS = st.integers(0, 5).map(float)
 
@@ -20,7 +20,7 @@ def play(timeline):
 @given(st.lists(st.tuples(INSTANTS, st.booleans()), max_size=30))
 def test_things_happen_in_order_unless_they_are_called_off(plan):
     """Those of one instant in the order in which they were set."""
-    timeline, happened = Timeline(), list[tuple[float, int]]()
+    timeline, happened = Agenda(), list[tuple[float, int]]()
 
     def happen(number):
         happened.append((timeline.now, number))
@@ -38,7 +38,7 @@ def test_things_happen_in_order_unless_they_are_called_off(plan):
 
 
 def test_looks_do_not_keep_each_other_awake():
-    timeline, looks = Timeline(), list[tuple[str, float]]()
+    timeline, looks = Agenda(), list[tuple[str, float]]()
 
     def look(who, every_s):
         looks.append((who, timeline.now))
@@ -61,7 +61,7 @@ def test_looks_do_not_keep_each_other_awake():
 
 
 def test_what_is_late_happens_now_and_behind_what_was_due():
-    timeline, happened = Timeline(), list[str]()
+    timeline, happened = Agenda(), list[str]()
 
     def first():
         timeline.at(1.0, lambda: happened.append(f"late at {timeline.now}"))
@@ -75,7 +75,7 @@ def test_what_is_late_happens_now_and_behind_what_was_due():
 
 
 def test_things_may_call_each_other_off():
-    timeline, happened = Timeline(), list[int]()
+    timeline, happened = Agenda(), list[int]()
     dues = []
     dues.append(timeline.at(1.0, lambda: dues[1].call_off()))
     dues.append(timeline.at(1.0, lambda: happened.append(1)))
@@ -94,7 +94,7 @@ def fired():
 
 @pytest.fixture
 def timers(fired):
-    timeline = Timeline()
+    timeline = Agenda()
     return Timers(timeline, lambda name: fired.append((timeline.now, name)))
 
 
@@ -127,7 +127,7 @@ def test_a_timer_that_is_cancelled_does_not_fire(timers, fired):
 
 
 def test_timers_of_one_instant_may_cancel_each_other(fired):
-    timeline = Timeline()
+    timeline = Agenda()
 
     def fire(name):
         fired.append((timeline.now, name))
@@ -140,7 +140,7 @@ def test_timers_of_one_instant_may_cancel_each_other(fired):
 
 
 def test_a_timer_may_set_itself_again(fired):
-    timeline = Timeline()
+    timeline = Agenda()
 
     def fire(name):
         fired.append((timeline.now, name))
@@ -155,7 +155,7 @@ def test_a_timer_may_set_itself_again(fired):
 
 def test_held_timers_fire_when_they_are_released_unless_they_are_taken_back():
     """As a daemon that wakes reads its messages first, one of which may end a deadline."""
-    timeline, told = Timeline(), list[str]()
+    timeline, told = Agenda(), list[str]()
     timers = Timers(timeline, told.append)
     timers.update({"early": 1.0, "ended": 2.0, "moved": 3.0, "late": 9.0})
     timers.is_held = True

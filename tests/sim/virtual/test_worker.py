@@ -12,11 +12,11 @@ from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.node.jobs import NodeScores, NodeWork
-from p2pgan.node.work.gossip import CohortWork, Row
+from p2pgan.node.work.gossip import CohortRow, CohortWork
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.sim.virtual.timeline import Timeline
+from p2pgan.sim.virtual.timeline import Agenda
 from p2pgan.sim.virtual.worker import TrainingQueue, VirtualWorker, one_by_one, together
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
@@ -46,7 +46,7 @@ class Shop:
     """Workers, with what has come of their jobs and when."""
 
     def __init__(self, until_s=math.inf, standstills_s=(), **iteration_s):
-        self.timeline = Timeline()
+        self.timeline = Agenda()
         self.computed = []
         self.together = TrainingQueue(self._compute, until_s)
         self.works = {node: Counting() for node in iteration_s}
@@ -310,7 +310,7 @@ def trained(experiment, *, batched):
     """All networks after some rounds of nodes at their own pace, and how many calls there were."""
     cohort = experiment.cohort(list(experiment.nodes))
     computer = together(cohort) if batched else one_by_one
-    timeline, all_ = Timeline(), TrainingQueue(computer)
+    timeline, all_ = Agenda(), TrainingQueue(computer)
     rounds = dict.fromkeys(SPEEDS, 0)
     workers = {}
 
@@ -322,7 +322,7 @@ def trained(experiment, *, batched):
             workers[node].give(do.Train(iterations=ROUND))
 
     for place, (node, speed) in enumerate(SPEEDS.items()):
-        work = CohortWork(experiment, seat_of(node, Path("none")), Row(cohort, place))
+        work = CohortWork(experiment, seat_of(node, Path("none")), CohortRow(cohort, place))
         workers[node] = VirtualWorker(timeline, all_, work, 1 / speed, partial(outcome, node))
         workers[node].give(do.Train(iterations=ROUND))
     while timeline.step():
@@ -346,7 +346,7 @@ def test_batches_change_nothing_however_speeds_differ(moments):
 def test_what_is_no_row_of_the_cohort_trains_itself():
     experiment = small()
     cohort = experiment.cohort(list(experiment.nodes))
-    row = CohortWork(experiment, seat_of("0", Path("none")), Row(cohort, 0))
+    row = CohortWork(experiment, seat_of("0", Path("none")), CohortRow(cohort, 0))
     before = cohort.vectors["G"].clone()
     other = Counting()
     losses = together(cohort)([(other, 3), (row, 2)])

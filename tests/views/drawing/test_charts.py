@@ -5,7 +5,7 @@ import math
 import pytest
 
 from p2pgan.paper import rendered
-from p2pgan.views.drawing.charts import Chart, Lanes, Line, Matrix, figure_of
+from p2pgan.views.drawing.charts import Chart, Line, Matrix, NodeLanes, figure_of
 from p2pgan.views.drawing.overlay_map import Map, MapNode
 
 
@@ -53,7 +53,7 @@ def test_senders_are_rows():
 
 def test_faults_and_incidents_lie_in_the_lanes_of_their_nodes():
     axes = drawn(
-        Lanes("s", 9, {"a": [(0, 9)], "b": []}, [("b", "cut", (2, 5))], [("lost", "a", 3)])
+        NodeLanes("s", 9, {"a": [(0, 9)], "b": []}, [("b", "cut", (2, 5))], [("lost", "a", 3)])
     )
     [bar], [sign] = axes.patches, axes.lines
     assert (bar.get_x(), bar.get_width(), bar.get_center()[1]) == (2, 3, 1)

@@ -19,7 +19,7 @@ def source(tmp_path, write):
     log, first = RunDirectory(tmp_path), RunStarted(config={"seed": 1, "data": "x"}, versions={})
     for node in "ab":
         write(log.node_events(node), [(node, body) for body in (first, NodeStarted(), SCORES)])
-    return trackers.Source(log, tmp_path, "a")
+    return trackers.TrackedLog(log, tmp_path, "a")
 
 
 def sent(target):
@@ -61,7 +61,7 @@ def test_folders_and_names_of_classes_stay_here(tmp_path, write):
     config = {"dataset": "sites:/srv/ward/scans/", "overlay": "/srv/a:b/x.json", "classes": ["flu"]}
     first = RunStarted(config={**config, "partition": "dirichlet:0.3"}, versions={})
     write(log := tmp_path / "events.jsonl", [("a", first), ("a", SCORES)])
-    trackers.send(trackers.Source(log, tmp_path), [target := Mock()], Mock(), follow=False)
+    trackers.send(trackers.TrackedLog(log, tmp_path), [target := Mock()], Mock(), follow=False)
     told = {"dataset": "sites:scans", "overlay": "x.json", "partition": "dirichlet:0.3"}
     assert target.open.call_args.args[0].config == told
 

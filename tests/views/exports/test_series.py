@@ -18,7 +18,7 @@ from p2pgan.record.schema import (
     SamplesSaved,
     Scores,
 )
-from p2pgan.views.exports.series import Series, write_events
+from p2pgan.views.exports.series import TrackedSeries, write_events
 from p2pgan.views.pictures import image_grid
 
 
@@ -31,7 +31,7 @@ def rounds(node, loss):
 )
 def test_a_mean_waits_for_a_slow_node_and_not_for_a_dead_one(tmp_path, write, later, mean):
     log = tmp_path / "events.jsonl"
-    series, follower = Series(log), Follower(log)
+    series, follower = TrackedSeries(log), Follower(log)
 
     def means(lines, is_last=False):
         write(log, lines)
@@ -48,7 +48,7 @@ def test_a_mean_waits_for_a_slow_node_and_not_for_a_dead_one(tmp_path, write, la
     [("ab", [2.0, None], [nan] * 3), ("abb", [2.0, 90.0, 4.0], [3, 2, 4])],
 )
 def test_a_diverged_node_counts_and_none_counts_twice(tmp_path, write, nodes, fids, expected):
-    series = Series(log := tmp_path / "events.jsonl")
+    series = TrackedSeries(log := tmp_path / "events.jsonl")
     scores = [Scores(round=1, iterations=10, fid=fid, samples=5) for fid in fids]
     write(log, list(zip(nodes, scores, strict=True)))
     list(series.points(Follower(log).poll()))
@@ -83,7 +83,7 @@ def test_a_diverged_node_counts_and_none_counts_twice(tmp_path, write, nodes, fi
 )
 def test_each_figure_is_sent_under_its_own_name(tmp_path, write, body, fields, values):
     write(log := tmp_path / "events.jsonl", [("a", body(round=1, iterations=10, **fields))])
-    points = list(Series(log).points(Follower(log).poll()))
+    points = list(TrackedSeries(log).points(Follower(log).poll()))
     assert {one.name: one.value for one in points} == values
     assert {(one.of, one.step) for one in points} == {("nodes/a", 10)}
 

@@ -16,7 +16,7 @@ from p2pgan.record.schema import (
     VectorSent,
     kind_of,
 )
-from p2pgan.views.vectors.accounts import GIVEN_UP_MAX, Accounts, Drop, OpenVectors
+from p2pgan.views.vectors.accounts import GIVEN_UP_MAX, Drop, OpenVectors, TransferAccounts
 from p2pgan.views.vectors.exchanges import VectorTally
 from tests.views.moves import record
 from tools.reliability.kill_swaps import holders
@@ -128,7 +128,7 @@ def test_what_has_no_end_is_told_by_its_cause(steps, where):
 
 def test_memory_is_bounded_by_what_is_on_its_way():
     """Of vectors that were given up, as many are remembered as receivers still take."""
-    accounts = Accounts()
+    accounts = TransferAccounts()
     for number in range(3 * GIVEN_UP_MAX):
         fields = {
             "peer": "b",

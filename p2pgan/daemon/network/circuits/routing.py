@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
-from p2pgan.daemon.network.circuits.switch import OWN_BYTES, End, Switch, Trunk
+from p2pgan.daemon.network.circuits.switch import OWN_BYTES, CircuitEnd, Switch, Trunk
 from p2pgan.node.wire import Frames, NodeKeys, Outbox, Tallies, answered, received
 from p2pgan.protocol import events as ev
 
@@ -83,7 +83,7 @@ class PeerPath:
     """Whether the wrong node answers at the peer's address, as can happen with private addresses.
     """
     hurried_for: Trunk | None = None
-    circuit: End | None = None
+    circuit: CircuitEnd | None = None
     outbox: Outbox = field(default_factory=Outbox)
     asked: int = 0
     """Number of relays asked so far."""
@@ -91,7 +91,7 @@ class PeerPath:
     """The reason why the latest relay that could reach the peer failed."""
 
     @property
-    def detour(self) -> End | None:
+    def detour(self) -> CircuitEnd | None:
         """The open indirect connection (circuit) that carries messages to the peer, or `None`."""
         return self.circuit if self.circuit is not None and self.circuit.is_open else None
 
@@ -110,7 +110,7 @@ class Routing:
         self._has_keys = station.keys is not None
         self.switch = Switch(station.node, station.keys, station.relays, self, clock)
         self.paths: dict[str, PeerPath] = {}
-        self.callers: dict[bytes, End] = {}
+        self.callers: dict[bytes, CircuitEnd] = {}
         """Circuits that others have opened to us, by route."""
         self.events: list[ev.Event] = []
         """Pending events for the machine; the transport empties the list."""
@@ -214,7 +214,7 @@ class Routing:
 
     # -- callbacks of the switch -------------------------------------------------------------------
 
-    def opened(self, end: End) -> None:
+    def opened(self, end: CircuitEnd) -> None:
         if not end.is_caller:
             self.callers[end.route] = end
             if end.peer in self.paths:  # the peer is up and reachable
@@ -228,7 +228,7 @@ class Routing:
         path.is_connected, path.outbox, path.problem = False, Outbox(), ""
         self.events.append(ev.LinkUp(peer=end.peer))
 
-    def arrived(self, end: End, frames: Frames) -> None:
+    def arrived(self, end: CircuitEnd, frames: Frames) -> None:
         if end.is_caller:
             self.events.append(answered(end.peer, frames, self._tallies))
         else:
@@ -237,7 +237,7 @@ class Routing:
         if isinstance(self.events[-1], ev.Malformed):
             self.switch.close(end)
 
-    def closed(self, end: End, code: str) -> None:
+    def closed(self, end: CircuitEnd, code: str) -> None:
         self.callers.pop(end.route, None)
         path = self.paths.get(end.peer)
         if path is None or path.circuit is not end:

@@ -19,7 +19,7 @@ import msgspec
 from Crypto.Cipher import AES
 
 from p2pgan.errors import RemoteProtocolError
-from p2pgan.mixing.secure_keys import KeyPair
+from p2pgan.mixing.secure_keys import AgreementKeys
 from p2pgan.node.wire import Frames
 from p2pgan.protocol.frames import CHECKSUM_BYTES, MAX_HEADER_BYTES, sealed
 from p2pgan.protocol.messages import PUBLIC_KEY_BYTES, Name
@@ -114,7 +114,7 @@ TAG_BYTES: Final = 16
 class Identities(NamedTuple):
     """This node's long-term key pair, and the long-term public key of the node it talks to."""
 
-    own: KeyPair
+    own: AgreementKeys
     theirs: bytes
 
 
@@ -158,12 +158,12 @@ class Seal:
         return opened
 
 
-def fresh_pair() -> KeyPair:
+def fresh_pair() -> AgreementKeys:
     """Returns a new ephemeral key pair, to be used for one relayed connection only."""
-    return KeyPair(secrets.token_bytes(KEY_BYTES))
+    return AgreementKeys(secrets.token_bytes(KEY_BYTES))
 
 
-def agree(call: Open, fresh: KeyPair, theirs: bytes, identities: Identities | None) -> Seal:
+def agree(call: Open, fresh: AgreementKeys, theirs: bytes, identities: Identities | None) -> Seal:
     """Derives the keys of a relayed connection by Diffie-Hellman, and returns its cipher.
 
     Args:

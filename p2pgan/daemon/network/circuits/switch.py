@@ -27,7 +27,7 @@ from p2pgan.daemon.network.circuits.sealing import (
     fresh_pair,
 )
 from p2pgan.errors import RemoteProtocolError
-from p2pgan.mixing.secure_keys import KeyPair
+from p2pgan.mixing.secure_keys import AgreementKeys
 from p2pgan.node.wire import Frames, NodeKeys
 from p2pgan.protocol.frames import MAX_FRAMES
 
@@ -83,7 +83,7 @@ class Trunk:
     write: Callable[[Frames], bool]
     """Sends a message and returns whether the connection accepted it."""
     since_s: float
-    legs: dict[bytes, End | Hop] = field(default_factory=dict)
+    legs: dict[bytes, CircuitEnd | Hop] = field(default_factory=dict)
     queue: deque[Frames] = field(default_factory=deque)
     queued_bytes: int = 0
     handshakes: deque[float] = field(default_factory=lambda: deque(maxlen=HANDSHAKES_MAX))
@@ -91,7 +91,7 @@ class Trunk:
 
 
 @dataclass(eq=False, slots=True, kw_only=True)
-class End:
+class CircuitEnd:
     """This node's endpoint of a circuit, a virtual connection that replaces a direct one."""
 
     trunk: Trunk
@@ -100,7 +100,7 @@ class End:
     heard_s: float
     sent_s: float
     is_open: bool = False
-    fresh: KeyPair | None = None
+    fresh: AgreementKeys | None = None
     """Our ephemeral keys for a relayed circuit, kept until the circuit is accepted."""
     seal: Seal | None = None
     route: bytes = field(default_factory=lambda: secrets.token_bytes(16))
@@ -128,13 +128,13 @@ class Hop:
 class Ends(Protocol):
     """Callbacks for the virtual connections (circuits) that start or end at this node."""
 
-    def opened(self, end: End) -> None:
+    def opened(self, end: CircuitEnd) -> None:
         """Called when a virtual connection has been accepted and can carry messages."""
 
-    def arrived(self, end: End, frames: Frames) -> None:
+    def arrived(self, end: CircuitEnd, frames: Frames) -> None:
         """Called when a message arrives over a virtual connection."""
 
-    def closed(self, end: End, code: str) -> None:
+    def closed(self, end: CircuitEnd, code: str) -> None:
         """Called when a virtual connection is closed or refused; `code` says why."""
 
 
@@ -153,7 +153,7 @@ class Switch:
     ) -> None:
         self._node, self._relays, self._ends, self._clock = node, relays, ends, clock
         self._keys = keys
-        self._own = None if keys is None else KeyPair(keys.secret)
+        self._own = None if keys is None else AgreementKeys(keys.secret)
         self.trunks: dict[str, list[Trunk]] = {}
         """The trunks to each peer: our connection to it, its connection to us, or both."""
         self.added_s = -math.inf
@@ -184,7 +184,7 @@ class Switch:
 
     # -- our own circuits --------------------------------------------------------------------------
 
-    def open(self, peer: str, trunk: Trunk) -> End:
+    def open(self, peer: str, trunk: Trunk) -> CircuitEnd:
         """Requests a virtual connection to `peer`, and returns this node's endpoint of it.
 
         `trunk` is the direct connection to use. If it leads to another node than `peer`, that node
@@ -192,26 +192,28 @@ class Switch:
         """
         fresh, now = None if trunk.peer == peer else fresh_pair(), self._clock()
         call = Open(secrets.token_bytes(ID_BYTES), self._node, peer, fresh.public if fresh else b"")
-        end = End(trunk=trunk, call=call, is_caller=True, heard_s=now, sent_s=now, fresh=fresh)
+        end = CircuitEnd(
+            trunk=trunk, call=call, is_caller=True, heard_s=now, sent_s=now, fresh=fresh
+        )
         trunk.legs[call.circuit] = end
         self._say(trunk, call)
         return end
 
-    def send(self, end: End, frames: Frames) -> None:
+    def send(self, end: CircuitEnd, frames: Frames) -> None:
         """Sends a message over a virtual connection, or closes it if too much data is queued."""
         end.sent_s = self._clock()
         frames = frames if end.seal is None else end.seal.wrap(frames)
         if not self.put(end.trunk, [encode(Data(end.call.circuit)), *frames]):
             self.close(end, "full")
 
-    def close(self, end: End, code: Code = "closed") -> None:
+    def close(self, end: CircuitEnd, code: Code = "closed") -> None:
         """Closes a virtual connection; messages that were already sent over it still go out."""
         self._close(end.trunk, end.call.circuit, code)
 
     def rekey(self, peers: Collection[str]) -> None:
         """Closes the virtual connections to `peers`, whose public keys have changed."""
         for _, _, leg in self._legs():
-            if isinstance(leg, End) and leg.peer in peers:
+            if isinstance(leg, CircuitEnd) and leg.peer in peers:
                 self.close(leg, "unknown_key")
 
     # -- incoming messages -------------------------------------------------------------------------
@@ -254,7 +256,9 @@ class Switch:
             return "full"
         if call.callee != self._node:
             return self._relay(trunk, call)
-        end = End(trunk=trunk, call=call, is_caller=False, heard_s=now, sent_s=now, is_open=True)
+        end = CircuitEnd(
+            trunk=trunk, call=call, is_caller=False, heard_s=now, sent_s=now, is_open=True
+        )
         answer = Accept(call.circuit)
         if end.relay is not None:
             if len(trunk.handshakes) == HANDSHAKES_MAX and now < trunk.handshakes[0] + 1:
@@ -271,7 +275,7 @@ class Switch:
         self._ends.opened(end)
         return None
 
-    def _take(self, end: End, envelope: Accept | Data, frames: Frames) -> None:
+    def _take(self, end: CircuitEnd, envelope: Accept | Data, frames: Frames) -> None:
         if end.is_open == isinstance(envelope, Accept):
             self.close(end, "tampered")
             return
@@ -367,13 +371,13 @@ class Switch:
         """
         now = self._clock()
         for trunk, circuit, leg in self._legs():
-            is_call = isinstance(leg, End) and not leg.is_open
+            is_call = isinstance(leg, CircuitEnd) and not leg.is_open
             if now >= leg.heard_s + (ACCEPT_S if is_call else SILENT_S):
                 self._close(trunk, circuit, "silent")
-            elif isinstance(leg, End) and leg.is_open and now >= leg.sent_s + BEAT_S:
+            elif isinstance(leg, CircuitEnd) and leg.is_open and now >= leg.sent_s + BEAT_S:
                 self.send(leg, [b""])
 
-    def _legs(self) -> list[tuple[Trunk, bytes, End | Hop]]:
+    def _legs(self) -> list[tuple[Trunk, bytes, CircuitEnd | Hop]]:
         trunks = (trunk for some in self.trunks.values() for trunk in some)
         return [(trunk, circuit, leg) for trunk in trunks for circuit, leg in trunk.legs.items()]
 

@@ -32,7 +32,7 @@ _SHAPE_EVIDENCE: Final = 2.0
 and textures are 0, and the other values then need less noise."""
 
 
-class Cluster(NamedTuple):
+class ImageCluster(NamedTuple):
     """The images of one cluster."""
 
     label: int
@@ -67,7 +67,7 @@ class _Fitted(NamedTuple):
     noise: Noise
 
 
-def profile_of(clusters: Sequence[Cluster], frames: Frames) -> Profile:
+def profile_of(clusters: Sequence[ImageCluster], frames: Frames) -> Profile:
     """Returns the profile of a site with these clusters."""
     patients = np.concatenate([one.patients for one in clusters])
     known, memberships = np.unique(
@@ -111,7 +111,7 @@ def _rounded(patients: float) -> float:
     return float(2 ** (round(4 * math.log2(patients)) / 4))
 
 
-def _fitted(cluster: Cluster, weights_M: np.ndarray, frames: Frames, noise: Noise) -> _Fitted:
+def _fitted(cluster: ImageCluster, weights_M: np.ndarray, frames: Frames, noise: Noise) -> _Fitted:
     count = len(np.unique(cluster.patients))
     shares_M = image_shares(cluster.patients).double() * torch.from_numpy(weights_M)
     patients, shares_M = count * float(shares_M.sum()), shares_M / shares_M.sum()

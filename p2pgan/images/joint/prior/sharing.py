@@ -57,7 +57,7 @@ def _sections(frames: Frames) -> list[int]:
     return [JointGenerator.SLOTS, of_factors, CLASSES * (1 + size + frames.size)]
 
 
-class Sharing:
+class ProfileShare:
     """One site's part in the shared profile."""
 
     def __init__(self, own: Profile, slot: int, frames: Frames) -> None:

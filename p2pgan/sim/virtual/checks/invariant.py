@@ -66,7 +66,7 @@ class Story:
         return lines
 
 
-class Trace:
+class EventHash:
     """A hash of all events of a simulation, to verify that the same seed gives the same run.
 
     It covers times, nodes and message types, but not network weights, whose last digits depend on

@@ -334,7 +334,7 @@ TOLERANCE: Final = 1e-5
 """The tolerance for float32 values around 1 that are summed in a different order."""
 
 
-class Begun(NamedTuple):
+class BegunMerge(NamedTuple):
     """A merge of received networks that a node has begun, and the node's weights before it."""
 
     mix: do.Mix
@@ -356,7 +356,7 @@ class Mixtures(Invariant):
         super().__init__(ground)
         self._rows = {node: index for index, node in enumerate(ground.plan.nodes)}
         self._vectors = {net: cohort.exchanged[net] for net in NETS}
-        self._begun: dict[str, Begun] = {}
+        self._begun: dict[str, BegunMerge] = {}
 
     def events(self) -> Mapping[type[ev.Event], See]:
         return {ev.MixingDone: self._mixed}
@@ -375,7 +375,7 @@ class Mixtures(Invariant):
         if order.scene is not None:  # a user's mixer may compute anything
             return
         # Completed now, since the next instruction makes the host forget those vectors.
-        self._begun[step.node] = Begun(host.complete(order), before)
+        self._begun[step.node] = BegunMerge(host.complete(order), before)
 
     def _mixed(self, step: MachineStep) -> None:
         assert isinstance(step.event, ev.MixingDone)

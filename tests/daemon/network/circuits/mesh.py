@@ -4,7 +4,7 @@ from collections import deque
 from dataclasses import dataclass, field
 
 from p2pgan.daemon.network.circuits.routing import LOOK_S, Routing, Station
-from p2pgan.mixing.secure_keys import KeyPair
+from p2pgan.mixing.secure_keys import AgreementKeys
 from p2pgan.node.wire import NodeKeys, Tallies, post
 
 
@@ -23,7 +23,7 @@ class Mesh:
     def __init__(self, *edges, has_keys=True, relays=None):
         self.now = 0.0
         names = sorted({*"".join(edges)})
-        self.public = {name: KeyPair(name.encode() * 32).public for name in names}
+        self.public = {name: AgreementKeys(name.encode() * 32).public for name in names}
         self.calls = {name: Calls() for name in names}
         self.nodes = {}
         for name in names:

@@ -10,8 +10,8 @@ from torch import Tensor
 from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.images.joint.prior.clusters import Clusters, gaussians_of
 from p2pgan.images.joint.prior.frames import Frames, mapped
-from p2pgan.images.joint.prior.profiles import Cluster, profile_of
-from p2pgan.images.joint.prior.sharing import Sharing, shared_size
+from p2pgan.images.joint.prior.profiles import ImageCluster, profile_of
+from p2pgan.images.joint.prior.sharing import ProfileShare, shared_size
 from tools.studies.profile_attack import made_up_profile
 
 SIZE = 63
@@ -58,7 +58,7 @@ class Population(NamedTuple):
 def one_cluster(values, patients=None, name="site"):
     """Returns the profile of descriptions that form a single cluster."""
     patients = np.arange(len(values)) if patients is None else np.asarray(patients)
-    return profile_of([Cluster(0, values, patients, np.array([name]))], frames())
+    return profile_of([ImageCluster(0, values, patients, np.array([name]))], frames())
 
 
 def clusters_of(population, count=200, seed=0):
@@ -71,7 +71,7 @@ def clusters_of(population, count=200, seed=0):
 def gossiped(profiles, rounds=40, seed=0):
     """Lets sites contribute and average in random pairs. Returns each with its copy."""
     rng = np.random.default_rng(seed)
-    sites = [Sharing(one, 7 * slot, frames()) for slot, one in enumerate(profiles)]
+    sites = [ProfileShare(one, 7 * slot, frames()) for slot, one in enumerate(profiles)]
     copies = torch.zeros(len(sites), shared_size(frames()))
     for _ in range(rounds):
         for site, copy in zip(sites, copies, strict=True):

@@ -7,7 +7,7 @@ from sklearn.metrics import roc_auc_score
 
 from p2pgan.images.joint.prior import factors, noise, profiles
 from p2pgan.images.joint.prior.clusters import gaussians_of
-from p2pgan.images.joint.prior.profiles import Cluster, profile_of
+from p2pgan.images.joint.prior.profiles import ImageCluster, profile_of
 from tests.images.joint.prior.populations import SIZE, Population, frames, one_cluster
 from tests.images.stand_ins import examples_of
 from tools.studies import profile_attack
@@ -61,7 +61,7 @@ def test_a_patient_in_two_classes_has_one_budget():
 
     def errors(patients):
         clusters = [
-            Cluster(k, values[labels == k], patients[labels == k], np.array([f"{k}"]))
+            ImageCluster(k, values[labels == k], patients[labels == k], np.array([f"{k}"]))
             for k in (0, 1)
         ]
         return profile_of(clusters, frames()).mean_errors_G

@@ -6,7 +6,7 @@ import torch
 
 from p2pgan.images.joint.prior import sharing
 from p2pgan.images.joint.prior.clusters import gaussians_of
-from p2pgan.images.joint.prior.sharing import Sharing, shared_size
+from p2pgan.images.joint.prior.sharing import ProfileShare, shared_size
 from tests.images.joint.prior.populations import Population, frames, gossiped
 
 
@@ -59,7 +59,7 @@ def test_a_site_alone_or_before_any_exchange_has_its_own_profile():
 def test_a_site_that_joins_late_gains_at_once_and_one_that_has_left_fades(seed):
     population = Population.of(seed)
     *early, late = (population.profile(200, site) for site in range(4))
-    site, copy = Sharing(late, 99, frames()), gossiped(early)[0][1] / 2
+    site, copy = ProfileShare(late, 99, frames()), gossiped(early)[0][1] / 2
     site.contribute(copy)
     assert population.distance(site.combined(copy)) < 0.8 * population.distance(late)
     for _ in range(300):
@@ -72,7 +72,7 @@ def test_a_site_that_joins_late_gains_at_once_and_one_that_has_left_fades(seed):
 @pytest.mark.parametrize("seed", range(3))
 def test_forged_values_give_no_wrong_prior(seed, is_signed, scale):
     population = Population.of(seed)
-    site = Sharing(population.profile(200, seed), 0, frames())
+    site = ProfileShare(population.profile(200, seed), 0, frames())
     forged = torch.tensor(np.random.default_rng(seed).standard_normal(shared_size(frames())))
     forged = (scale * (forged if is_signed else forged.abs())).float()
     site.contribute(forged)

@@ -4,7 +4,7 @@ import hashlib
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.sim.virtual.checks.invariant import STORY_EVENTS, TRACE_LINES, Story, Trace
+from p2pgan.sim.virtual.checks.invariant import STORY_EVENTS, TRACE_LINES, EventHash, Story
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.world import MachineStep
 from tests.sim.virtual.trials import Recorded
@@ -46,7 +46,7 @@ def test_a_story_names_messages_and_exchanges_and_keeps_no_vectors(tmp_path):
 
 
 def test_a_trace_is_the_digest_of_its_lines():
-    trace, lines = Trace(), []
+    trace, lines = EventHash(), []
     for number in range(TRACE_LINES + 7):
         trace.add(moment_of(number))
         lines.append(f"{round(number / 3, 9)!r} a 1 TimerFired t{number}\n")
@@ -58,7 +58,7 @@ def test_a_trace_is_the_digest_of_its_lines():
 def test_a_trace_knows_what_came(tmp_path):
     """One exchange instead of another is another trace."""
     heard = [one for one in Recorded(tmp_path).until(30.0).moments if "vector_received" in str(one)]
-    traces = [Trace(), Trace()]
+    traces = [EventHash(), EventHash()]
     for trace, moment in zip(traces, heard[:2], strict=True):
         at_once = MachineStep(
             now=1.0, node="a", incarnation=1, event=moment.event, instructions=moment.instructions
