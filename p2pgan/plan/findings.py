@@ -35,7 +35,7 @@ ITERATIONS_MIN: Final = 200
 """A shorter run cannot have learned images by heart, unless it has started from another."""
 
 
-_TOLD: Final = "has found that it leaks"
+_TOLD: Final = "has found a leak in it"
 
 CHECK_S: Final = 300.0
 """For how long a coordinator waits for its workers' checks."""

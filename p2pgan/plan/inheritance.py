@@ -225,7 +225,7 @@ class StartFile:
             if name not in ALGORITHMS or "D" not in ALGORITHMS[name].mixed:
                 vectors.pop("D", None)
         header = msgspec.structs.replace(self.header, settings=for_other_site(settings))
-        told = {"outcome": "leak", "check": "attacks", "text": "has found that it leaks"}
+        told = {"outcome": "leak", "check": "attacks", "text": "has found a leak in it"}
         sites = (one.get("sites") or [self.header.node] for one in self.networks.findings)
         findings = tuple(told | {"sites": own} for own in sites)  # without their images' digests
         bare = replace(self.networks, vectors=vectors, local=b"", findings=findings)

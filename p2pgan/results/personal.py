@@ -100,8 +100,9 @@ def personalise(
         }
     if findings.has_verdicts(run.config):
         until = max(networks.iterations for networks in personal.values())
-        passed = Verdict(outcome="no leak found", check="search", iterations=until, is_personal=True)
-        verdicts.append(passed)
+        verdicts.append(
+            Verdict(outcome="no leak found", check="search", iterations=until, is_personal=True)
+        )
     for verdict in verdicts:
         findings.record(run.directory, verdict)
     for node, networks in personal.items():

@@ -77,6 +77,9 @@ def tell_terms(
         note.write("\n".join(lines))
 
 
+VERDICT: Final = "its verdict on the last generator: whether that leaks its images"
+
+
 def terms(config: RunConfig, others: Collection[str]) -> list[str]:
     """Returns the terms. They hold for any model, since the sites choose that once they meet."""
     sites = names_text(sorted(others), len(others)) or "any site that joins"
@@ -117,7 +120,7 @@ def _sent(config: RunConfig) -> Iterator[str]:
     if config.score.shared:
         yield f"blinded statistics of its test images{', with noise added' * config.privacy.is_on}"
     if checks_at_the_end(config):
-        yield "its verdict on the last generator: whether that leaks its images"
+        yield VERDICT
     if readers := config.daemon.readers:
         yield f"its log, to {'all who may connect' if '*' in readers else names_text(readers)}"
     yield "its name, address, settings and progress"

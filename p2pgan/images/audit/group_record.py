@@ -7,7 +7,7 @@ from typing import Any
 
 from p2pgan.daemon.network.keys import Keyring, folder_of
 from p2pgan.daemon.network.site_lines import key_word
-from p2pgan.daemon.start.protection import terms
+from p2pgan.daemon.start.protection import VERDICT, terms
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import write_atomic
@@ -20,6 +20,7 @@ from p2pgan.record.rundir import skimmed
 from p2pgan.results.saved import Run
 from p2pgan.results.stored_privacy import sites_of
 from p2pgan.stored.results import recorded_keys
+from p2pgan.stored.verdicts import has_verdicts
 from p2pgan.views.report.page import filled
 from p2pgan.views.site_names import site_names
 
@@ -41,14 +42,13 @@ def group_record(run: Run, node: str) -> dict[str, Any]:
     ]
     logs = run.directory.event_files()
     walls = [record.wall.timestamp() for record in skimmed(run.directory)] if logs else []
-    others = [one for one in run.overlay.nodes if one != node]
     record = {
         "site": names.get(node, node),
         "fingerprint": generator,
         "began": _date(min(walls, default=0)) or "an unknown day",
         "ended": _date(max(walls, default=0)) or "an unknown day",
         "edition": "",
-        "terms": terms(run.config, others) if run.config.dataset == OWN else [],
+        "terms": _terms(run, node) if run.config.dataset == OWN else [],
         "sites": sites,
         "conclusion": _conclusion(sites, has_finding=bool(findings_in(run.file(node)))),
     }
@@ -62,6 +62,12 @@ def write_page(record: dict[str, Any], out: Path) -> None:
     write_atomic(out, filled("group.html", group=record).encode(), RecordError)
 
 
+def _terms(run: Run, node: str) -> list[str]:
+    lines = terms(run.config, [one for one in run.overlay.nodes if one != node])
+    unsent = "" if has_verdicts(run.directory) else f"; {VERDICT}"
+    return [line.replace(unsent, "") for line in lines]
+
+
 def _date(time_s: float) -> str:
     return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%d at %H:%M} UTC" if time_s else ""
 
@@ -73,7 +79,7 @@ def _words(verdict: Verdict | None, *, is_private: bool) -> str:
         )
     by = "its audit" if verdict.check == "audit" else "its check"
     if verdict.outcome == "leak":
-        return f"a leak: {verdict}"
+        return "a leak" if verdict.is_told else f"a leak: {verdict}"
     if verdict.outcome == "inconclusive":
         return f"{by} has found no leak, but was too weak to tell"
     return f"{by} has found no leak"
@@ -82,8 +88,12 @@ def _words(verdict: Verdict | None, *, is_private: bool) -> str:
 def _conclusion(sites: list[dict[str, Any]], *, has_finding: bool) -> str:
     if has_finding:
         return "Do not release this generator: a leak has been found, and is not cleared."
-    passed = sum(site["outcome"] is not None for site in sites)
-    return f"{passed} of {len(sites)} sites have checked this generator, and none has found a leak."
+    outcomes = [site["outcome"] for site in sites]
+    if not any(outcomes):
+        return "No site is known to have checked this generator."
+    passed, weak = outcomes.count("no leak found"), outcomes.count("inconclusive")
+    text = f"{passed} of {len(sites)} sites have checked this generator, and found no leak."
+    return text + f" At {weak} more, the check was too weak to tell." * bool(weak)
 
 
 def public_keys(run: Run, node: str) -> dict[str, str]:

@@ -10,7 +10,6 @@ from p2pgan.record import schema
 from p2pgan.record.rundir import records_of
 from p2pgan.results.saved import Run
 from p2pgan.stored.results import OTHER_EXCHANGES, passed_on_parts, with_sketches
-from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 
 IN_WORDS: Final = {
@@ -71,10 +70,10 @@ def what_left(run: Run, node: str, names: Mapping[str, str], family: str) -> lis
         elif kind not in (*_EXCHANGES, *_WITH_RECORDS):
             sent[peer or anyone, IN_WORDS["progress"]] += size
     keys = public_keys(run, node)
-    several = names_text(sorted(names.get(one, one) for one in peers), len(peers)) or "other nodes"
+    several = ", ".join(sorted(names.get(one, one) for one in peers)) or "other nodes"
     return [
         {
-            "to": names.get(peer, peer) or several.replace("`", ""),
+            "to": names.get(peer, peer) or several,
             "key": keys.get(peer),
             "what": _in_full(what, family),
             "bytes": size,

@@ -409,7 +409,9 @@ def answers(document: Row) -> dict[str, Any]:
     if not is_settled and any(
         row["outcome"] == "inconclusive" for row in document["discriminator"]
     ):
-        reasons.append("A discriminator has left the machine, and no attack could test it.")
+        reasons.append(
+            "A discriminator has left the machine, and the attack on it was too weak to tell."
+        )
     return {
         "reasons": reasons,
         "quality": _quality(sites),
@@ -525,9 +527,9 @@ def _membership(sites: list[Row], of_weights: list[Row]) -> str:
 
 def _left(document: Row) -> str:
     protection = "with" if document["site_privacy"] else "without"
-    if not document["left"]:
+    if not (rows := document["left"]):
         return f"The log has no record of anything that `{document['site']}` has sent."
-    receivers = names_text([*dict.fromkeys(row["to"] for row in document["left"])])
+    receivers = names_text([*dict.fromkeys(to for row in rows for to in row["to"].split(", "))])
     judges = " That includes its discriminator, or its verdicts." * bool(document["discriminator"])
     return (
         f"`{document['site']}` sent no image files, but what it learned from them {protection} "

@@ -148,7 +148,8 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "site_privacy": msgspec.to_builtins(here),
     }
     document["answers"] = answers(document)
-    document["answers"]["reasons"] += [f"A finding is still open: {one}." for one in standing[:1]]
+    if standing:
+        document["answers"]["reasons"] = [f"A finding is still open: {standing[0]}."]
     if not shows_real:  # a generator that copies would show real images in its samples
         pictures = {} if outcome == "leak" else {_GENERATED: pictures[_GENERATED]}
     sheets = {title: _sheet(images, run.config.site.aspect) for title, images in pictures.items()}

@@ -21,7 +21,7 @@ from p2pgan.record.rundir import earlier_runs
 from p2pgan.record.schema import CheckOutcome
 from p2pgan.results.saved import Run
 from p2pgan.text.escaping import printable
-from p2pgan.text.reading import read_json
+from p2pgan.text.reading import read_bytes
 
 SUFFIX: Final = ".verdict"
 
@@ -51,7 +51,8 @@ def signed(run: Run, node: str, verdict: Verdict) -> bytes:
         run.say(f"warning: the verdict is not signed for the other sites: {error}")
         return b""
     standing = findings.findings_in(run.file(node))
-    outcome = "leak" if any(one.images or node in one.sites for one in standing) else verdict.outcome
+    has_own = any(one.images or node in one.sites for one in standing)
+    outcome = "leak" if has_own else verdict.outcome
     statement = _Statement(node, code_of(run.overlay), verdict.generator, outcome, verdict.time_s)
     file = _File(statement, signature_of(msgspec.json.encode(statement), secret))
     return msgspec.json.format(msgspec.json.encode(file)) + b"\n"
@@ -68,10 +69,11 @@ def take(run: Run, paths: Sequence[Path]) -> None:
 
 
 def _verified(run: Run, path: Path) -> Verdict:
-    file = read_json(path, _File, ConfigError)
-    if file is None:
+    try:
+        file = msgspec.json.decode(read_bytes(path, ConfigError), type=_File)
+    except ValueError, RecursionError:
         hint = f"give the file `audit{SUFFIX}` that `p2pgan audit` has written at another site"
-        raise ConfigError(message="there is no such file", at=str(path), hint=hint)
+        raise ConfigError(message="this is no signed verdict", at=str(path), hint=hint) from None
     site, edition, generator, outcome, time_s = msgspec.structs.astuple(file.statement)
     earlier = (files.read(one.overlay_json) for one in earlier_runs(run.directory))
     groups = [one for one in (run.overlay, *earlier) if is_group(one) and code_of(one) == edition]
@@ -89,6 +91,6 @@ def _verified(run: Run, path: Path) -> Verdict:
         check="attacks" if is_leak else "audit",
         generator=generator,
         sites=(site,),
-        text="has found by an audit that it leaks" * is_leak,
+        text="has found by an audit that the generator leaks" * is_leak,
         time_s=0.0 if is_leak else time_s,  # a finding counts from now, whatever the site's clock
     )

@@ -17,8 +17,8 @@ from p2pgan.gan.model import Model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.group_file import history_of
-from p2pgan.plan.slots import size_table_of
 from p2pgan.plan.findings import forget_images
+from p2pgan.plan.slots import size_table_of
 from p2pgan.plan.splits import forget_split, training_digests
 from p2pgan.record.rundir import RunDirectory, earlier_runs, note_withdrawal, withdrawn
 from p2pgan.record.writer import exclusive

@@ -78,7 +78,7 @@ def test_a_leak_at_one_site_stops_all_until_that_site_passes_a_later_edition():
     assert all("its verdict on the last generator" in one for one in said.values())
     assert "the check at `north` has found a leak" in said["east"]
     for site in ("south", "east"):
-        assert "`north` has found that it leaks" in refusal(f"sample run-{site} --out made")
+        assert "`north` has found a leak in it" in refusal(f"sample run-{site} --out made")
         assert "`north`" in refusal(f"export run-{site} --out made.safetensors")
     shutil.copy("run-east/nodes/east/checkpoint.safetensors", "carried.safetensors")
     done(f"train east --from carried.safetensors -i 1 --out alone {QUICK}")
