@@ -409,9 +409,7 @@ def answers(document: Row) -> dict[str, Any]:
     if not is_settled and any(
         row["outcome"] == "inconclusive" for row in document["discriminator"]
     ):
-        reasons.append(
-            "A discriminator has left the machine, and the attack on it was too weak to tell."
-        )
+        reasons.append("A discriminator has left the machine, and its attack was too weak to tell.")
     return {
         "reasons": reasons,
         "quality": _quality(sites),
