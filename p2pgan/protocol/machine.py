@@ -55,6 +55,9 @@ SAVE_TIMER: Final = "save"
 RETURN_S: Final = 20.0
 """Time in which peers notice the end of our previous boot; heartbeats time out after 15 s."""
 
+_LAST_LEAVES: Final = 3
+"""The copies of a node's last message, which it cannot send again if a link loses it."""
+
 WAITING_S: Final = 3.0
 """A shorter wait for the peers is a part of every start."""
 
@@ -267,6 +270,7 @@ class Machine(Hooks, ABC):
         elif name != DRAIN_TIMER:
             self._timer(name)
         elif self.phase is Phase.LEAVING:
+            self._repeat_leave()
             self._close(Cause.DRAINED)
 
     def _stop(self, reason: str) -> None:
@@ -368,6 +372,18 @@ class Machine(Hooks, ABC):
         checks_s = settings.check_s * (self._reason == "finished" and self.CHECKS_LAST)
         self._set_timer(DRAIN_TIMER, settings.drain_s + checks_s)
         self._close_if_drained()
+
+    def _repeat_leave(self) -> None:
+        """Tells the peers that have not confirmed once more, lest they take the end for a crash.
+
+        The first `Leave` may be lost, or queued behind a transfer that ends with the process. These
+        go back over the peers' own connections, which carry no transfers from this node.
+        """
+        for peer in sorted(self._awaiting):
+            if (route := self._neighborhood.links[peer].route) is None:
+                continue
+            for _ in range(_LAST_LEAVES):
+                self._core.emit(do.Reply(route=route, message=Leave(clock=self._core.tick())))
 
     def _close_if_drained(self) -> None:
         if self.phase is Phase.LEAVING and not self._awaiting and not self._exchanges.outstanding:

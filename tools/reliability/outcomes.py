@@ -110,10 +110,7 @@ def check(seed: int, ways: Mapping[str, Sequence[Mapping[str, Any]]] = WAYS) -> 
     if not outages:
         assert len(content) == len(nodes), f"{step}: a healthy run has failed"
         missing = {node for outcome in outcomes.values() for node in outcome.missing}
-        may_lose_farewell = chance and step == "no last step"  # only a vote can make up for one
-        assert may_lose_farewell or not missing, (
-            f"{step}: a healthy run names {sorted(missing)} as missing"
-        )
+        assert not missing, f"{step}: a healthy run names {sorted(missing)} as missing"
         return f"{step}: all succeed without outages"
     struck = {node for outage in outages for node in outage.nodes}
     rest = graph.subgraph(node for node in graph if str(node) not in struck)

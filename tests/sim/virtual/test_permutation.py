@@ -77,3 +77,8 @@ def test_no_node_waits_for_an_absent_one_which_then_rejoins_their_turn(kind):
 @pytest.mark.parametrize("seed", range(6))
 def test_runs_under_crashes_and_partitions_end_with_a_true_outcome(seed):
     assert "succeed" in check(seed, PERMUTED)
+
+
+@pytest.mark.parametrize("seed", [738, 701], ids=["behind a slow transfer", "lost"])
+def test_a_node_whose_first_farewell_does_not_arrive_is_not_missing(seed):
+    assert check(seed, PERMUTED) == "no last step: all succeed without outages"
