@@ -21,7 +21,7 @@ class Style(p2pgan.Task):
         super().__init__()
         self.g = nn.Sequential(mlp(32, 32), mlp(32, 144, nn.Tanh(), nn.Unflatten(1, (1, 12, 12))))
         self.d, self.steps, self.length = nn.Sequential(nn.Flatten(), mlp(144, 1)), 0, 0.0
-        self.ema = deepcopy(self.g)  # not in `local`, so all nodes end with the same average
+        self.ema = deepcopy(self.g)  # not in `local`, since FL-GAN's coordinator needs it too
         self.adams = [torch.optim.Adam(x.parameters(), 2e-3, (0.0, 0.99)) for x in (self.d, self.g)]
 
     def step(self, batch: tuple[Tensor, Tensor]) -> dict[str, Tensor]:

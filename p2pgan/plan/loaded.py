@@ -30,6 +30,7 @@ from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.judges import Asking
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.model import Model
+from p2pgan.gan.modules.averages import Averages
 from p2pgan.gan.modules.game import ModuleGame
 from p2pgan.gan.players import CARRIED_MAX
 from p2pgan.gan.scoring import sums as sums_module
@@ -70,6 +71,8 @@ class LoadedPlan(Plan):
     """Each node's data stream, if a `Task` trains on data that the program passed in."""
     local_states: dict[str, Callable[[], bytes]] = field(default_factory=dict, repr=False)
     """How to get each node's local state of a `Task`. The latest `cohort` of a node sets it."""
+    averages: Averages = field(default_factory=dict, kw_only=True, repr=False)
+    """The local moving averages of a `Task` that take part in the last step."""
     placement: Placement = field(default=ON_CPU, kw_only=True, repr=False)
     """Where it computes. `config.device` stays as it was given, so that a stored run can move."""
 

@@ -36,6 +36,7 @@ from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.pixels import as_inputs, to_float
 from p2pgan.plan.images import dealt
 from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.plan import Plan
 from p2pgan.plan.reading import held_images
 from p2pgan.plan.scoring import AT_ONCE, LossScoring, Scoring
 from p2pgan.user_code import blamed
@@ -230,7 +231,27 @@ def step_of(plan: LoadedPlan, nodes: Sequence[str]) -> OwnStep:
 
 def step_metrics(cohort: Trainees, index: int) -> dict[str, float | None] | None:
     """Returns what a node's `step` has reported in its latest round, for the log."""
-    return {**cast(OwnStep, cast(Cohort, cohort).task).metrics(index)} or None
+    return {**_step_in(cohort).metrics(index)} or None
+
+
+def publish_averages(plan: Plan, cohort: Trainees, index: int) -> None:
+    """Replaces the weights of a node's `Task` by its local moving averages, for the last step."""
+    if isinstance(plan, LoadedPlan) and plan.averages:
+        _step_in(cohort).publish(index, plan.averages, _rows(plan, cohort, index))
+
+
+def follow_last_step(plan: Plan, cohort: Trainees, index: int) -> None:
+    """Gives the local moving averages of a node's `Task` the weights of the last step."""
+    if isinstance(plan, LoadedPlan) and plan.averages:
+        _step_in(cohort).follow(index, plan.averages, _rows(plan, cohort, index))
+
+
+def _step_in(cohort: Trainees) -> OwnStep:
+    return cast(OwnStep, cast(Cohort, cohort).task)
+
+
+def _rows(plan: Plan, cohort: Trainees, index: int) -> list[Tensor]:
+    return [view[index] for view in plan.model.generator.views(cohort.vectors["G"].detach())]
 
 
 def _metrics(

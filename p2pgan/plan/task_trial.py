@@ -25,6 +25,7 @@ from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.modules import dependence
 from p2pgan.gan.modules.attributes import restored, saved
+from p2pgan.gan.modules.averages import Averages, average_in
 from p2pgan.gan.modules.contents import reachable
 from p2pgan.gan.modules.copies import GENERATORS, copy_of, in_training, own_randomness, reseed
 from p2pgan.gan.modules.model import Task, has
@@ -96,7 +97,7 @@ def tried(plan: LoadedPlan, clock: Clock | None, say: Say) -> LoadedPlan:
             trial = replace(trial, plan=plan)
         if batch is None:  # a coordinator may have no data
             return plan
-        trial.check(clock)
+        plan = replace(plan, averages=trial.check(clock))
         if plan.streams:
             return _with_classes_of_streams(plan, trial.reads_labels)
         return _with_one_class_list(plan, trial.reads_labels, say)
@@ -177,10 +178,10 @@ class _Trial:
                 task.on_round(1, metrics)
         return task
 
-    def check(self, clock: Clock | None) -> None:
+    def check(self, clock: Clock | None) -> Averages:
         """Raises a `ConfigError` if the run's result would lack state that the task uses.
 
-        It warns if nodes that end with one fingerprint will still make different samples.
+        Returns the local moving averages that the last step must include.
         """
         has_coordinator = bool(self.plan.system.hubs) and clock in ("virtual", "daemons")
         has_one_result = clock and self.plan.config.final != "none"
@@ -202,12 +203,29 @@ class _Trial:
         warn_of_lost(lost, place)
         if has_coordinator:
             self._check_shared_suffices(layer, values)
-        elif has_one_result and (names := self._sampled_with(layer, values)):
+        elif has_one_result:
+            return self._averages(self._sampled_with(layer, values), task.node)
+        return {}
+
+    def _averages(self, names: list[str], node: str) -> Averages:
+        """Returns the moving averages among the local attributes `names`, and warns of the rest."""
+        fresh, step = partial(self._fresh, node), partial(self._call, method="step")
+        averages, others = Averages(), []
+        for name in names:
+            found = Averages()
+            with suppress(ConfigError):  # the step may refuse the weights of the probe
+                found = average_in(fresh, step, self._layer.entries, name)
+            if found and averages.keys().isdisjoint(found):
+                averages |= found
+            else:
+                others.append(name)
+        if others:
             warn(
-                f"`sample` needs {names_text(names)}, which nodes do not share, so their samples "
-                "differ although they end with one fingerprint; keep a moving average in "
+                f"`sample` needs {names_text(others)}, which nodes do not share, so their samples "
+                "differ although they end with one fingerprint; keep what they should agree on in "
                 "parameters or buffers outside `local`"
             )
+        return averages
 
     def _sampled_with(self, layer: TaskLayer, values: list[Tensor]) -> list[str]:
         """Returns the attributes that stay at a node, and on which its samples depend."""

@@ -1,7 +1,5 @@
 """Built-in data are resized for a user's GAN, as a folder of the same images is."""
 
-import warnings
-
 import numpy as np
 import pytest
 import torch
@@ -58,14 +56,6 @@ class Painter(p2pgan.Task):
         return (self.ema + 0.1 * torch.randn(count, 1, 12, 12)).clamp(-1, 1)
 
 
-class PrivatePainter(Painter):
-    local = ("ema",)
-
-
-@pytest.mark.parametrize("task", [Painter, PrivatePainter])
-def test_a_task_gets_resized_data_and_hears_if_its_nodes_will_sample_differently(task, recwarn):
-    warnings.simplefilter("always")
-    run = p2pgan.simulate(model=task, nodes=2, progress=False, **QUICK)
+def test_a_task_gets_resized_data():
+    run = p2pgan.simulate(model=Painter, nodes=2, progress=False, **QUICK)
     assert run.sample(2).shape == (2, 1, 12, 12)
-    is_told = any("`sample` needs `ema`" in str(one.message) for one in recwarn)
-    assert is_told == (task is PrivatePainter)

@@ -108,7 +108,8 @@ class Task(nn.Module):
     """
 
     local: tuple[str, ...] = ()
-    """The attributes whose tensors are not exchanged, such as `"critic"` or `"net.head"`."""
+    """The attributes whose tensors are not exchanged, such as `"net.head"`. A moving average of
+    shared weights joins the last step."""
     batch_size: int = 32
     """The number of examples per step, unless the run's settings or a `DataLoader` override it."""
     range: tuple[float, float] = (-1, 1)

@@ -17,7 +17,7 @@ from p2pgan.gan.modules.attributes import restore_module, restored, saved
 from p2pgan.gan.modules.contents import selected_state
 from p2pgan.gan.modules.copies import copy_of, in_training, own_randomness
 from p2pgan.gan.modules.model import Task, has
-from p2pgan.gan.modules.state import CPU
+from p2pgan.gan.modules.state import CPU, Entry
 from p2pgan.gan.modules.task_network import (
     TaskLayer,
     local_state_of,
@@ -205,6 +205,16 @@ class OwnStep:
             )
             warnings.warn(line, stacklevel=1)
         self._idle.clear()
+
+    def publish(self, node: int, averages: Mapping[int, Entry], rows: Sequence[Tensor]) -> None:
+        """Replaces a node's shared tensors, `rows`, by the local moving averages of them."""
+        values = values_in(self._nodes[node].task, [*averages.values()], self._layer.place)
+        for place, average in zip(averages, values, strict=True):
+            rows[place].copy_(average)
+
+    def follow(self, node: int, averages: Mapping[int, Entry], rows: Sequence[Tensor]) -> None:
+        """Sets a node's local moving averages to the shared tensors that they follow."""
+        put(self._nodes[node].task, [*averages.values()], [rows[place] for place in averages])
 
     def metrics(self, node: int) -> dict[str, float]:
         """Returns the means of what `step` returned in a node's latest round, by name."""

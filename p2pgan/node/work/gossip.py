@@ -459,6 +459,7 @@ class CohortWork(ScoredWork):
         for guard in self._guards.values():  # it may have trained on since its last merge
             guard.trained()
         generator_V.copy_(self._scored)
+        own_step.publish_averages(plan, self._cohort, self._index)
         self._is_published = True
 
     def _follow(self) -> None:
@@ -468,6 +469,7 @@ class CohortWork(ScoredWork):
         """
         if self._is_published:
             self._scored.copy_(self._cohort.vectors["G"][self._index])
+            own_step.follow_last_step(self._plan, self._cohort, self._index)
 
     def save(self, state: bytes = b"") -> Path:
         path = self._place.save(self.checkpoint(state), self._plan.model)

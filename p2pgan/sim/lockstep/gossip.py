@@ -42,7 +42,7 @@ from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, Tours
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.merging import Round, has_clocks, has_exact_mean, push_guard
-from p2pgan.plan.own_step import step_metrics
+from p2pgan.plan.own_step import follow_last_step, publish_averages, step_metrics
 from p2pgan.plan.reading import has_secrets
 from p2pgan.protocol.gossip.shared_work import is_listable
 from p2pgan.record import schema
@@ -339,6 +339,8 @@ class Lockstep(Simulation):
                     with self._rows_kept(self.cohort.vectors["G"]):
                         self._average()
                 self.cohort.scored.copy_(self.cohort.vectors["G"])
+            for place in range(len(self.rank.own)):
+                follow_last_step(self.plan, self.cohort, place)
             self.score()
             self._keep_best()
             if self.plan.config.score.final_samples:
@@ -362,6 +364,8 @@ class Lockstep(Simulation):
         if self._guards is not None:
             self._guards.end_training()
         self.cohort.vectors["G"].copy_(self.cohort.scored)
+        for place in range(len(self.rank.own)):
+            publish_averages(self.plan, self.cohort, place)
         self.distances = self._distances()
 
     def _distances(self) -> dict[Net, np.ndarray]:

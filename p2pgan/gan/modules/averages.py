@@ -1,0 +1,75 @@
+"""Finds the moving averages of shared networks that a user's `Task` keeps in `local`.
+
+Like the average of `train.ema`, such a one takes its network's place in the last step, so that all
+nodes end with the same. It then leaves the node, and so it must prove to follow nothing but shared
+weights: from zero, one step must take it to a multiple of them.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+import torch
+from torch import Tensor
+
+from p2pgan.gan.modules.model import Task
+from p2pgan.gan.modules.state import Entry
+from p2pgan.gan.modules.task_network import is_below, tensors_in
+
+Averages = dict[int, Entry]
+"""The local tensors that follow shared ones, by the place of those among the shared entries."""
+
+_JITTER: Final = 0.01
+"""Sets the shared weights apart from any private network that began as their copy."""
+
+_TOLERANCE: Final = 1e-5
+
+
+def average_in(
+    fresh: Callable[[], Task], step: Callable[[Task], object], entries: Sequence[Entry], name: str
+) -> Averages:
+    """Returns the tensors of the local attribute `name`, if it is a moving average, or none."""
+    for averages in _copies(fresh(), entries, name):
+        places = [place for place in averages if not entries[place].slot.is_buffer]
+        shared, local = [entries[one] for one in places], [averages[one] for one in places]
+        if places and _follows(fresh(), step, shared, local):
+            return averages
+    return {}
+
+
+def _copies(task: Task, entries: Sequence[Entry], name: str) -> Iterator[Averages]:
+    """Yields a match for each shared part whose tensors have the names and shapes of `name`'s."""
+    state = task.state_dict()
+    if f"{name}.n_averaged" in state:  # PyTorch's `AveragedModel` wraps its copy
+        name += ".module"
+    shapes = {key[len(name) :]: one.shape for key, one in state.items() if is_below(key, [name])}
+    parts: defaultdict[str, Averages] = defaultdict(dict)
+    for place, entry in enumerate(entries):
+        for ending, shape in shapes.items():
+            part = entry.names[0].removesuffix(ending)
+            if entry.names[0].endswith(ending) and entry.shape == tuple(shape):
+                parts[part][place] = replace(entry, names=(name + ending,))
+    for part, averages in parts.items():
+        if len(averages) == sum(is_below(entry.names[0], [part]) for entry in entries):
+            yield averages
+
+
+def _follows(
+    task: Task, step: Callable[[Task], object], shared: Sequence[Entry], local: Sequence[Entry]
+) -> bool:
+    with torch.no_grad():
+        for weights, average in zip(tensors_in(task, shared), tensors_in(task, local), strict=True):
+            weights.add_(torch.randn_like(weights), alpha=_JITTER)
+            average.zero_()
+    before_P = _flat(task, shared)
+    step(task)
+    average_P = _flat(task, local)
+    return len(average_P) > 1 and any(
+        torch.dist(average_P / average_P.norm(), weights_P / weights_P.norm()) < _TOLERANCE
+        for weights_P in (before_P, _flat(task, shared))
+    )
+
+
+def _flat(task: Task, entries: Sequence[Entry]) -> Tensor:
+    return torch.cat([one.detach().cpu().double().flatten() for one in tensors_in(task, entries)])

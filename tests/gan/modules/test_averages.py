@@ -1,0 +1,83 @@
+"""A task's local moving average takes part in the last step, and nothing private does."""
+
+import copy
+
+import pytest
+import torch
+from torch import nn
+from torch.optim.swa_utils import AveragedModel, get_ema_multi_avg_fn
+
+import p2pgan
+
+pytestmark = pytest.mark.slow
+
+RUN = {"nodes": 3, "partition": "by-class:4", "iterations": 8, "exchange_every": 4}
+RUN |= {"score": {"times": 1, "samples": 20}, "progress": False}
+
+
+class Averaged(p2pgan.Task):
+    local = ("ema",)
+
+    def __init__(self):
+        super().__init__()
+        self.other, self.net = nn.Linear(4, 64), nn.Linear(4, 64)
+        self.adam = torch.optim.Adam(self.parameters(), 0.01)
+        self.ema = copy.deepcopy(self.net).requires_grad_(False)
+
+    def step(self, batch):
+        noise, real = torch.randn(len(batch[0]), 4), batch[0].flatten(1)
+        self.adam.zero_grad()
+        loss = (self.net(noise) - real).square().mean() + self.other(noise).square().mean()
+        loss.backward()
+        self.adam.step()
+        with torch.no_grad():
+            self.update(real)
+        return loss
+
+    def update(self, real):
+        for mean, now in zip(self.ema.parameters(), self.net.parameters(), strict=True):
+            mean.lerp_(now, 0.001)
+
+    def sample(self, count):
+        return self.ema(torch.randn(count, 4)).tanh().view(-1, 1, 8, 8)
+
+
+class Wrapped(Averaged):
+    def __init__(self):
+        super().__init__()
+        self.ema = AveragedModel(self.net, multi_avg_fn=get_ema_multi_avg_fn(0.9))
+
+    def update(self, real):
+        self.ema.update_parameters(self.net)
+
+
+class Private(Averaged):
+    def update(self, real):
+        super().update(real)
+        self.ema.bias.lerp_(real[0], 0.001)
+
+
+def averages(task, **settings):
+    run = p2pgan.simulate(model=task, **RUN | settings)
+    weights = [run.task(node).ema.parameters() for node in "012"]
+    return torch.stack([*map(nn.utils.parameters_to_vector, weights)])
+
+
+@pytest.mark.parametrize(
+    ("task", "clock"), [(Averaged, "lockstep"), (Averaged, "virtual"), (Wrapped, "lockstep")]
+)
+def test_all_nodes_end_with_one_average(task, clock):
+    first, *others = averages(task, clock=clock)
+    assert all(map(first.equal, others))
+
+
+def test_that_average_is_the_mean_of_the_nodes_own():
+    own = averages(Averaged, final="none")
+    assert not own[0].equal(own[1])
+    torch.testing.assert_close(averages(Averaged)[0], own.mean(0), rtol=0, atol=1e-6)
+
+
+def test_a_copy_that_also_follows_real_images_stays_at_its_node():
+    with pytest.warns(UserWarning, match="`sample` needs `ema`"):
+        kept = averages(Private)
+    assert kept.equal(averages(Private, final="none"))
