@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 
 import safetensors.torch
 import torch
-from safetensors import SafetensorError
 from torch import Tensor
 
 from p2pgan.errors import ConfigError
@@ -89,7 +88,7 @@ class OwnMessages:
             named = safetensors.torch.load(bytes(data)).items()
             entries = {name[2:]: one for name, one in named if name.startswith(f"{net}.")}
             return self._read(net, entries, own_P)
-        except (SafetensorError, ConfigError, KeyError, RuntimeError) as error:
+        except Exception as error:  # PyTorch raises many types for the shapes in a header
             raise ValueError(str(error)) from error
 
     def received(self, net: Net, data: bytes, own_P: Tensor) -> Received:

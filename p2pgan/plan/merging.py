@@ -235,13 +235,14 @@ class OwnHooks:
         us, now, state = self._node, self._overlay_at(scene), self.state
         receivers, payloads = [], []
         for nets in order.bundles:
-            peers: Sequence[str] = scene.ready
+            is_sent = True  # the permutation may find its receiver connected only afterward
             if self._plan.algorithm.has_own_draw:
                 peers = exchange.targets(us, state, scene.round, nets, scene.ready, now)
                 receivers.append(tuple(peers))
+                is_sent = bool(peers)
             at = partial(exchange.at, us, scene.round, ready=scene.ready, now=now, state=state)
             calls = [(at((net,)), own[net]) for net in nets]
-            payloads.append(messages.write(calls) if messages and peers else b"")
+            payloads.append(messages.write(calls) if messages and is_sent else b"")
         return Drawn(receivers=tuple(receivers), payloads=tuple(payloads))
 
     def _overlay_at(self, scene: Scene) -> Adjacency:

@@ -161,3 +161,6 @@ def test_the_gate_checks_what_an_own_message_stands_for():
     assert reason(weight=np.inf) == reason(place=10**9) == MALFORMED
     assert reason(unknown=torch.ones(1)) == reason(weights=torch.ones(1, 1).half()) == MALFORMED
     assert inspect(sent(experiment), 1) == MALFORMED  # whole networks
+    head = b'{"G.places":{"dtype":"I32","shape":[0,%d],"data_offsets":[0,0]}}' % 2**63
+    too_wide = structs.replace(sent(experiment), data=len(head).to_bytes(8, "little") + head)
+    assert inspect(too_wide, 1) == MALFORMED
