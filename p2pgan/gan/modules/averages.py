@@ -60,7 +60,8 @@ def _follows(
 ) -> bool:
     with torch.no_grad():
         for weights, average in zip(tensors_in(task, shared), tensors_in(task, local), strict=True):
-            weights.add_(torch.randn_like(weights), alpha=_JITTER)
+            pattern = torch.arange(weights.numel()).cos().view(weights.shape)
+            weights.add_(pattern.to(weights), alpha=_JITTER)
             average.zero_()
     before_P = _flat(task, shared)
     step(task)
