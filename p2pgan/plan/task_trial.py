@@ -184,7 +184,6 @@ class _Trial:
         Returns the local moving averages that the last step must include.
         """
         has_coordinator = bool(self.plan.system.hubs) and clock in ("virtual", "daemons")
-        has_one_result = clock and self.plan.config.final != "none"
         try:
             task = self._trained("", with_round=has_coordinator)
         except ConfigError:  # it may need the id of its node
@@ -203,11 +202,11 @@ class _Trial:
         warn_of_lost(lost, place)
         if has_coordinator:
             self._check_shared_suffices(layer, values)
-        elif has_one_result:
-            return self._averages(self._sampled_with(layer, values), task.node)
+        elif self.plan.config.final != "none":  # a child of `up` has no `clock`, but trains
+            return self._averages(self._sampled_with(layer, values), task.node, warns=bool(clock))
         return {}
 
-    def _averages(self, names: list[str], node: str) -> Averages:
+    def _averages(self, names: list[str], node: str, *, warns: bool) -> Averages:
         """Returns the moving averages among the local attributes `names`, and warns of the rest."""
         fresh, step = partial(self._fresh, node), partial(self._call, method="step")
         averages, others = Averages(), []
@@ -219,7 +218,7 @@ class _Trial:
                 averages |= found
             else:
                 others.append(name)
-        if others:
+        if others and warns:
             warn(
                 f"`sample` needs {names_text(others)}, which nodes do not share, so their samples "
                 "differ although they end with one fingerprint; keep what they should agree on in "

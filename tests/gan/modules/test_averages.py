@@ -8,6 +8,8 @@ from torch import nn
 from torch.optim.swa_utils import AveragedModel, get_ema_multi_avg_fn
 
 import p2pgan
+from p2pgan.config.toml import config_from
+from p2pgan.plan.prepare import prepare
 
 pytestmark = pytest.mark.slow
 
@@ -69,6 +71,12 @@ def averages(task, **settings):
 def test_all_nodes_end_with_one_average(task, clock):
     first, *others = averages(task, clock=clock)
     assert all(map(first.equal, others))
+
+
+def test_a_plan_without_a_clock_knows_the_average_as_a_child_of_up_must(tmp_path):
+    run = p2pgan.simulate(model=Averaged, **RUN)
+    plan = prepare(config_from(run.settings, at="run"), tmp_path)
+    assert [entry.names for entry in plan.averages.values()] == [("ema.weight",), ("ema.bias",)]
 
 
 def test_that_average_is_the_mean_of_the_nodes_own():
