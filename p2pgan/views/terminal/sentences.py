@@ -339,9 +339,9 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             how += "at least " if fields["holders"] < fields["members"] else ""
             return f"{how}{fields['holders']} of {fields['members']} nodes hold the same generator"
         case "site_checked":
-            found = "a leak" if fields["outcome"] == "leak" else "no leak"
+            what = "a leak" if fields["outcome"] == "leak" else "no leak"
             weak = ", but has too few test images to tell" * (fields["outcome"] == "inconclusive")
-            return f"the check at {node_name(fields['site'])} has found {found}{weak}"
+            return f"the check at {node_name(fields['site'])} has found {what}{weak}"
         case "run_outcome":
             return outcome_lines(convert(fields, RunOutcome))[0]
         case "agreed":
