@@ -4,9 +4,6 @@ import numpy as np
 import torch
 from torch import Tensor
 
-_ROUNDING, _ROOT_STEPS = 2e-7, 26
-"""The relative error of a covariance in float32, and the steps that reach so small a root."""
-
 
 def to_device(values: np.ndarray | Tensor, device: torch.device) -> Tensor:
     """Moves values to a device. A copy to a CUDA GPU does not block.
@@ -41,28 +38,9 @@ def matrix_power(covariances: Tensor, exponent: float, *, floor: float) -> Tenso
 
     Entries that are no numbers count as 0. They come from a diverged run, which its guards notice.
     """
-    covariances = covariances.nan_to_num(0, 0, 0)
-    if covariances.is_cuda and exponent == -0.5:
-        return _inverse_roots(covariances, floor)
-    values, axes = torch.linalg.eigh(beside_float64(covariances))
+    values, axes = torch.linalg.eigh(beside_float64(covariances).nan_to_num(0, 0, 0))
     powers: Tensor = axes * values.clamp(min=floor)[..., None, :] ** exponent @ axes.mT
     return to_device(powers, covariances.device)
-
-
-def _inverse_roots(covariances: Tensor, floor: float) -> Tensor:
-    """Takes Newton and Schulz's iteration, which a GPU makes twenty times as fast as `eigh`.
-
-    It would diverge at an eigenvalue that rounding has made negative, so all are raised a little.
-    """
-    matrices = ((covariances + covariances.mT) / 2).double().reshape(-1, *covariances.shape[-2:])
-    scales = matrices.norm(dim=(1, 2), keepdim=True).clamp(min=floor)
-    identity = torch.eye(matrices.shape[-1], dtype=torch.float64, device=matrices.device)
-    roots, inverses = matrices / scales + _ROUNDING * identity, identity.expand_as(matrices)
-    for _ in range(_ROOT_STEPS):
-        factors = torch.baddbmm(identity, inverses, roots, beta=1.5, alpha=-0.5)
-        roots, inverses = roots @ factors, factors @ inverses
-    found: Tensor = inverses / scales.sqrt()
-    return found.to(covariances.dtype).view_as(covariances)
 
 
 def wait_for(device: torch.device) -> None:

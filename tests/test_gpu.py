@@ -11,7 +11,6 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
-from p2pgan.devices import matrix_power
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.images.example_sites import drawn_shapes
 from p2pgan.images.joint.site_table import SiteTable
@@ -131,17 +130,6 @@ def test_every_algorithm_trains(gpu, name, clock):
 def test_the_stand_in_for_apples_gpu_refuses_what_that_lacks(fault):
     with stand_in("mps"), pytest.raises(DeviceError):
         fault(torch.ones(1, 1, 4, 4).to("mps"))
-
-
-@pytest.mark.always
-@pytest.mark.parametrize(("side", "rank"), [(16, 64), (160, 3), (256, 100)])
-def test_a_gpu_takes_the_inverse_roots_that_the_cpu_takes(side, rank):
-    rows = torch.randn(2, side, rank, generator=torch.Generator().manual_seed(side))
-    damped = rows @ rows.mT / rank + 1e-2 * torch.eye(side)
-    with stand_in() as gpu:
-        there = matrix_power(damped.to("cuda"), -0.5, floor=1e-2).cpu()
-    assert not gpu.faults
-    torch.testing.assert_close(there, matrix_power(damped, -0.5, floor=1e-2), atol=0.02, rtol=0)
 
 
 ON_APPLE = {
