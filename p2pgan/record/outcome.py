@@ -358,7 +358,8 @@ def _told_by_others(
     told = {case for vote in votes if vote and vote.missing for case in vote.missing.items()}
     # The logs at hand may show that only a link has failed.
     told -= {(node, "died") for node in finished}
-    told -= {(node, "left_early") for one in nodes.values() for node in one.outlasted(finished)}
+    for node, one in nodes.items():
+        told -= {(peer, "left_early") for peer in one.outlasted(finished - {node})}
     told -= {(peer, "absent") for one in nodes.values() for peer in one.heard}
     return [Problem(code=code, nodes=[node]) for node, code in sorted(told) if node not in named]
 

@@ -81,7 +81,7 @@ def payload(data: bytes, *, classes: int, share: float) -> None:
     if not is_finite(data):
         return
     for size, reads in (
-        (layout.batches_bytes, layout.batches),
+        (layout.batches_bytes, lambda data, device: layout.batches([data], device)),
         (layout.feedback_bytes, layout.received),
     ):
         whole = (data * math.ceil(size / max(1, len(data))))[:size].ljust(size, b"\0")

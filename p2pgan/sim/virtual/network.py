@@ -501,7 +501,9 @@ class SimulatedWire:
         Returns `False`, and drops the reply, if that connection is gone or full.
         """
         session = self._routes.get((callee, route))
-        if session is None or not self._has_room(session.back):
+        if session is None:  # the caller has hung up, so no link loses anything
+            return False
+        if not self._has_room(session.back):
             self._lose(session)
             return False
         self._put(session, session.back, frames)
