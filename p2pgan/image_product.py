@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from p2pgan.images.reading.mask_survey import agreed_labels, shortened
     from p2pgan.images.reading.own import site_places
     from p2pgan.images.reading.units import encoded, in_units
-    from p2pgan.images.release.checking import check_at_site
+    from p2pgan.images.release.checking import check_at_site, check_samples
     from p2pgan.images.surveying import (
         check_folders,
         folder_classes,
@@ -51,7 +51,7 @@ else:  # hidden from type checkers, which would accept any name because of `__ge
         "reading.mask_survey": ("agreed_labels", "shortened"),
         "reading.own": ("site_places",),
         "reading.units": ("encoded", "in_units"),
-        "release.checking": ("check_at_site",),
+        "release.checking": ("check_at_site", "check_samples"),
         "surveying": (
             "check_folders",
             "folder_classes",

@@ -116,6 +116,7 @@ def place_of(
         keys=_as_bytes(keys),
         write=partial(write_checkpoint, reached=reached),
         check=lambda: image_product.check_at_site(plan, directory, launch.node),
+        check_samples=lambda made: image_product.check_samples(plan, directory, launch.node, made),
     )
 
 

@@ -22,6 +22,7 @@ from p2pgan.gan.model import Model
 from p2pgan.gan.sampler import stretched
 from p2pgan.guarantee import LEDGER, read_ledger, stored
 from p2pgan.node.wire import NodeKeys
+from p2pgan.pixels import ImagesU8
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.promise import recorded_in
@@ -368,6 +369,8 @@ class NodePlace:
     """Writes a file atomically, or raises `CheckpointError`."""
     check: Callable[[], tuple[SiteChecked, ...]] = tuple
     """Checks the saved generator against the site's images, or raises `RecordError`."""
+    check_samples: Callable[[ImagesU8], tuple[SiteChecked, ...]] = lambda _: ()
+    """Does the same with samples of a generator that is elsewhere."""
 
     def save(self, checkpoint: Checkpoint, model: Model) -> Path:
         """Writes a checkpoint and returns its path.

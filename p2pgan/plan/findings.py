@@ -18,7 +18,6 @@ from p2pgan.data.datasets import OWN, Dataset, is_public
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.gan.checkpoint import about_of, load, mark
 from p2pgan.gan.checkpoint_header import CheckpointHeader
-from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.overlay import files
 from p2pgan.plan.fingerprint import fingerprint_of
 from p2pgan.plan.inheritance import StartFile
@@ -44,11 +43,9 @@ CHECK_S: Final = 300.0
 def checks_at_the_end(config: RunConfig) -> bool:
     """Returns whether each daemon checks a common last generator, and tells the others its verdict.
 
-    A verdict depends on the images, so it would be outside a private run's guarantee. A worker of
-    MD-GAN has no generator to check.
+    A verdict depends on the images, so it would be outside a private run's guarantee.
     """
-    chosen = ALGORITHMS.get(config.algorithm)
-    return not (chosen and chosen.is_split) and config.dataset == OWN and has_verdicts(config)
+    return config.dataset == OWN and has_verdicts(config)
 
 
 def has_verdicts(config: RunConfig) -> bool:

@@ -247,6 +247,7 @@ class JointWorker:
 
     def __init__(self, parties: Parties, critic: JointCritic) -> None:
         self._payloads, self._critic = JointPayloads.of(parties), critic
+        self.last_images = torch.empty(0)
 
     @recording()
     def criticise(self, judge: Bound, data: bytes, liar: Liar | None) -> tuple[bytes, float, float]:
@@ -254,8 +255,9 @@ class JointWorker:
 
         `liar` forges the gradient, if the worker is a simulated attacker.
         """
-        batch = self._payloads.read_batch(data, self._critic.examples.device)
-        answer, loss_d, loss_g = self._critic.answer(judge, *batch)
+        use, fake = self._payloads.read_batch(data, self._critic.examples.device)
+        self.last_images = fake.images
+        answer, loss_d, loss_g = self._critic.answer(judge, use, fake)
         if liar is not None:
             answer = answer._replace(gradient=liar.sent("G", answer.gradient))
         return self._payloads.feedback(answer), loss_d, loss_g

@@ -5,6 +5,7 @@ from contextlib import suppress
 from typing import Final
 
 import numpy as np
+import torch
 from msgspec.structs import replace
 
 from p2pgan.data.datasets import Dataset
@@ -108,3 +109,26 @@ def check_at_site(plan: LoadedPlan, directory: RunDirectory, node: str) -> tuple
         is_ours = node in finding.sites or not finding.sites or (former and finding.images)
         told |= dict.fromkeys([node] if is_ours else former, "leak")
     return tuple(SiteChecked(site=site, outcome=outcome) for site, outcome in told.items())
+
+
+def check_samples(
+    plan: LoadedPlan, directory: RunDirectory, node: str, samples: ImagesU8
+) -> tuple[SiteChecked, ...]:
+    """Checks the last images that an MD-GAN worker has judged, and returns what it tells.
+
+    The attacks on the default model need its weights, so its samples cannot pass it.
+
+    Raises:
+        RecordError: if the verdict cannot be stored.
+    """
+    rng = stream(plan.config.seed, EVERYONE, "audit")
+    copies = CopyCheck(samples, plan.dataset, rng, _CALIBRATING)
+    is_suspected = any(one.outcome == "leak" for one in release.stored(directory))
+    run = Run(directory, plan.config, plan.model)
+    verdict = by_attacks(run, copies, tuple, is_suspected=is_suspected)
+    if verdict.outcome != "leak" and (plan.model.kind.is_joint or len(samples) < _SAMPLES):
+        return ()
+    # The verdict must not pass for one on any weights of this run.
+    subject = fingerprint_of(torch.from_numpy(samples[0]).flatten().float())
+    findings.record(directory, replace(verdict, generator=subject, sites=(node,)))
+    return (SiteChecked(site=node, outcome=verdict.outcome),)

@@ -6,6 +6,7 @@ Source: thesis, section 5.2. Steps, draws and rules are shared with the simulato
 
 import math
 import time
+from collections import deque
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -40,14 +41,20 @@ from p2pgan.node.saving import (
 from p2pgan.node.vectors import inspection, of_discriminators
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
+from p2pgan.pixels import ImagesU8, to_uint8
+from p2pgan.plan.findings import checks_at_the_end
 from p2pgan.plan.promise import shared_sums
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.settings import Inspection
+from p2pgan.record.schema import SiteChecked
 from p2pgan.types import COORDINATOR, Net
 
 AHEAD = 50
 """Number of real batches drawn at a time; it does not affect which images are drawn."""
+
+_CHECKED: Final = 600
+"""A worker has no generator, so it checks this many of the last images that it has judged."""
 
 
 class GeneratorWork(CoordinatorWork):
@@ -199,6 +206,16 @@ class CriticWork(NodeWork):
         self._critics: Critics | None = None
         self._liar = parties.plan.liar(place.node)
         self._ledger = ledger_of(parties.plan, place.node, place.checkpoint)
+        kept = math.ceil(_CHECKED / batch) if checks_at_the_end(parties.config) else 0
+        self._last_batches = deque[ImagesU8](maxlen=kept)
+
+    def verdicts(self) -> tuple[SiteChecked, ...]:
+        batches = self._last_batches
+        return self._place.check_samples(np.concatenate(batches)) if batches else ()
+
+    def _remember(self, images_BCHW: Tensor) -> None:
+        if self._last_batches.maxlen:
+            self._last_batches.append(to_uint8(images_BCHW.detach().float().cpu().numpy()))
 
     def describe(self) -> bytes:
         return shared_sums(self._parties.plan, self._node, self._place.checkpoint.parent)
@@ -244,6 +261,8 @@ class CriticWork(NodeWork):
                 images, labels = [one.images for one in real], [one.labels_NB for one in real]
                 real = [Batch(torch.cat(images), torch.cat(labels))]
             learnt, judged = self._payloads.batches([one.data for _, one in orders], self._device)
+            for work, images_BCHW in zip(works, learnt.images, strict=True):
+                work._remember(images_BCHW)
             points = map(torch.cat, zip(*(work._proportions for work in works), strict=True))
             done = criticise(
                 critics, real[0], learnt, judged, points, logits=parties.judge_together
@@ -374,6 +393,7 @@ class JointCriticWork(CriticWork):
         begun_s = time.monotonic()
         with products_in(self._parties.config.engine.precision):
             feedback, loss_d, loss_g = self._worker.criticise(self._judge, arrival.data, self._liar)
+        self._remember(self._worker.last_images)
         self._iterations += 1
         return Criticised(feedback, loss_g, loss_d, time.monotonic() - begun_s)
 

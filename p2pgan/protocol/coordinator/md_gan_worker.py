@@ -50,6 +50,8 @@ class MdGanWorker(WorkerMachine):
 
     TRANSITIONS = SPLIT_WORKER
 
+    HAS_GENERATOR = False
+
     __slots__ = ("_batches", "_expected", "_held", "_is_strange", "_is_void",
                  "_judging", "_losses", "_orders", "_owed", "_playing", "_read", "_refusers",
                  "_roster", "_sending", "_system", "_taking", "_there", "_train_s")  # fmt: skip

@@ -6,7 +6,7 @@ or after `alone_s` without a coordinator.
 """
 
 from abc import abstractmethod
-from typing import Final
+from typing import ClassVar, Final
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -29,6 +29,8 @@ class WorkerMachine(Machine):
     """The base state machine of a worker, a node that acts only on its coordinator's requests."""
 
     CHECKS_LAST = True
+    HAS_GENERATOR: ClassVar = True
+    """Whether it could release a generator, and so must learn of the other workers' leaks."""
 
     __slots__ = ("_address", "_alone", "_awaits_leaks", "_boot", "_coordinator", "_is_unsure",
                  "_limit", "_settings")  # fmt: skip
@@ -169,7 +171,7 @@ class WorkerMachine(Machine):
             outcome = next((one.outcome for one in self._saves.verdicts), None)
             answer = LeaveAck(clock=self._core.tick(), verdict=outcome)
             self._neighborhood.say(self._coordinator, answer)
-            self._awaits_leaks = bool(self._saves.verdicts)
+            self._awaits_leaks = self.HAS_GENERATOR and bool(self._saves.verdicts)
         super()._leave(cause)
 
     def _close_if_drained(self) -> None:

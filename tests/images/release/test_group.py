@@ -113,15 +113,16 @@ def test_a_later_audit_reaches_the_others_by_a_signed_file(monkeypatch):
 
 
 @pytest.mark.parametrize("copied", ["", "south"])
-def test_a_coordinators_export_rests_on_its_workers_checks(copied):
+@pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan --set batch_size=80"])
+def test_a_coordinators_export_rests_on_its_workers_checks(algorithm, copied):
     nodes = ("coordinator", *SITES[:2])
     places = {
         node: f"--host 127.0.0.1:{port}" for node, port in zip(nodes, free_ports(3), strict=True)
     }
-    group(places, "--hub --set algorithm=fl-gan --set model=mlp-digits")
+    group(places, f"--hub --set algorithm={algorithm} --set model=mlp-digits")
     train(nodes, copied)
     if copied:
-        for node in ("coordinator", "north"):
+        for node in ("coordinator", "north") if algorithm == "fl-gan" else ("coordinator",):
             assert "`south`" in refusal(f"export run-{node} --out made.safetensors")
     else:
         assert checks("coordinator")["passed"] == 2

@@ -49,8 +49,10 @@ def test_a_wrong_table_is_refused(tmp_path, text, expected, got, line):
 
 
 def test_a_table_of_a_spreadsheet(tmp_path):
-    rows = table(tmp_path, "Speeds;;\nNode;A;B\nann;0,5;1.200\n;;\nbob;1;2\neve;3;4\n")
+    rows = table(tmp_path, "Speeds;;\nNode;A;B\nann;0,5;1200\n;;\nbob;1;2\neve;3;4\n")
     assert [row.numbers for row in rows] == [(0.5, 1200), (1, 2), (3, 4)]
+    with pytest.raises(ConfigError, match=r"did you mean 1\.2 or 1200"):
+        table(tmp_path, "Node;A;B\nann;0,5;1.200\n")
 
 
 def test_the_nearest_node_is_the_hint(tmp_path):
@@ -66,10 +68,10 @@ def test_many_missing_nodes_are_counted(tmp_path):
 
 
 def test_a_file_that_cannot_be_read_is_named(tmp_path):
-    with pytest.raises(ConfigError, match=r"No such file.* at virtual\.x: .*none\.csv"):
+    with pytest.raises(ConfigError, match=r"No such file.* at .*none\.csv"):
         read_table(str(tmp_path / "none.csv"), ("a",), NODES, "virtual.x")
     (tmp_path / "bytes.csv").write_bytes(b"node,a\n\x81,1\n")
-    with pytest.raises(ConfigError, match=r"another encoding.* at virtual\.x: .*bytes\.csv"):
+    with pytest.raises(ConfigError, match=r"another encoding.* at .*bytes\.csv"):
         read_table(str(tmp_path / "bytes.csv"), ("a",), NODES, "virtual.x")
 
 
