@@ -332,7 +332,7 @@ class SwapSettings:
     """The settings for swapping networks between neighbors."""
 
     nets: Nets
-    """The swapped networks, which belong to no group."""
+    """The swapped networks, which belong to no bundle."""
     every: int
     """Rounds between two swaps."""
     average_every: int
@@ -410,7 +410,7 @@ _PartnerOf = Callable[[str, int, int], str | None]
 """Returns a node's partner, if it has one, in a round and for the index of a bundle of networks."""
 
 _EndsOf = Callable[[Mapping[str, Collection[str]] | None, str, int], Sequence[tuple[str, str]]]
-"""Returns a node's sender and receiver for each group of networks, on an overlay and in a round."""
+"""Returns a node's sender and receiver for each bundle, on an overlay and in a round."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -432,16 +432,16 @@ class PeerSettings(NodeSettings):
     """The protocol settings of a node in a gossip run, which has no coordinator."""
 
     bundles: tuple[Nets, ...]
-    """The bundles of networks that are sent together, each to its own random receivers. No groups
-    means no exchange. An empty group stands for generated images.
+    """The networks that are sent together, each bundle to its own random receivers. Without
+    bundles there is no exchange. An empty bundle stands for generated images.
     """
     net_bytes: Mapping[Net, int]
     """Size of each network as it is exchanged."""
     draw: Callable[[Sequence[str]], Sequence[str]]
     """Chooses receivers among the ready peers (sorted, never empty)."""
     draw_apart: Callable[[Sequence[str], Sequence[str]], Sequence[str]] | None = None
-    """Chooses receivers like `draw`, but also gets the peers that receive the other group in this
-    round. If `None`, the groups' receivers are drawn independently.
+    """Chooses receivers like `draw`, but also gets the peers that receive the other bundle in this
+    round. If `None`, the bundles' receivers are drawn independently.
     """
     exchange: Literal["push", "mass", "pair", "swap", "images"] = "push"
     """The exchange strategy during training; a key of the table in `gossip.peer`."""
@@ -504,12 +504,12 @@ class PeerSettings(NodeSettings):
         bundles = set(self.bundles)
         if self.last_step:
             bundles.update(self.last_step.bundles)
-        for group in bundles:
-            total = self.bytes_of(group)
+        for bundle in bundles:
+            total = self.bytes_of(bundle)
             if not 0 < total <= MAX_VECTOR_BYTES or total % NET_WORD_BYTES:
                 raise _wrong(
                     "a transfer size that is a positive multiple of 4 bytes, up to 2 GiB",
-                    f"{total} bytes for {group}",
+                    f"{total} bytes for {bundle}",
                 )
         is_whole = self.exchange in ("push", "images") and not (
             self.weighting and self.weighting.travels
@@ -544,7 +544,7 @@ class PeerSettings(NodeSettings):
         may_keep_local = len(self.bundles) == 1 or bool(self.own and self.own.draws)
         return self.bundles[0] if self.exchange == "push" and may_keep_local else NETS
 
-    def groups_for(self, purpose: Purpose) -> tuple[Nets, ...]:
+    def bundles_for(self, purpose: Purpose) -> tuple[Nets, ...]:
         """Returns the combinations of networks that a peer may send for this `purpose`.
 
         The result is empty if the run does not use transfers with that purpose.
@@ -575,7 +575,7 @@ class PeerSettings(NodeSettings):
         """Checks the header of data arriving from a peer, and returns the size that
         it must have."""
         purpose, common = chunk.purpose, self.common
-        bundles = self.groups_for(purpose)
+        bundles = self.bundles_for(purpose)
         size = self.bytes_of(chunk.nets) if chunk.nets in bundles else 0
         if self.last_step and size and purpose == "result":
             size = self.last_step.result_bytes

@@ -2,6 +2,7 @@
 
 import random
 import re
+from dataclasses import replace
 from typing import get_args
 
 import pytest
@@ -53,7 +54,9 @@ def random_runs(count):
 
 
 def test_every_property_is_declared_needed_and_lost():
-    present = [one for run in random_runs(400) for one in features(run)]
+    own = replace(ALGORITHMS["gossip"], has_own_messages=True)
+    runs = [*random_runs(400), Choices(RunConfig(), own, "virtual")]
+    present = [one for run in runs for one in features(run)]
     for side in ("needs", "loses"):
         assert {name for one in present for name in getattr(one, side).split()} == {*PROPERTIES}
     assert {name for traits in TRAITS.values() for name in traits.keeps.split()} <= {*PROPERTIES}

@@ -13,7 +13,7 @@ def settings(**changes):
     identity = Identity(node=changes.pop("node", "A"), run="run", architecture="same", boot="boot")
     fields = {
         "neighbors": ("B", "C"),
-        "groups": (("G", "D"),),
+        "bundles": (("G", "D"),),
         "net_bytes": {"G": 8, "D": 4},
         "iterations": 4,
         "exchange_every": 2,

@@ -1,5 +1,6 @@
 """Names and shapes that other people's scripts rely on."""
 
+import json
 import math
 import types
 from datetime import UTC, datetime
@@ -10,7 +11,7 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 import msgspec
 import numpy as np
 import pytest
-from hypothesis import given
+from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from p2pgan.record import schema
@@ -81,6 +82,8 @@ def structs(kind):
 @pytest.mark.always
 @given(body=st.one_of(*(structs(body) for body in KINDS.values())), clock=st.integers(0, 2**40))
 def test_every_body_comes_back_as_it_was_written(body, clock):
+    # Only earlier versions wrote a stop with warnings and no problems, which reading converts.
+    assume(getattr(body, "warnings", None) is None or getattr(body, "problems", []) is not None)
     with TemporaryDirectory() as folder:
         path = Path(folder) / "events.jsonl"
         now = datetime(2030, 1, 2, 3, 4, 5, 678901, tzinfo=UTC)
@@ -96,7 +99,7 @@ def test_every_body_comes_back_as_it_was_written(body, clock):
         "é",
     )
     assert (record.seq, record.wall, record.time_s, record.clock) == (0, now, 0.25, clock)
-    assert record.to_dict() == msgspec.json.decode(line)
+    assert json.loads(json.dumps(record.to_dict())) == msgspec.json.decode(line)
 
 
 def test_all_contracted_kinds_exist():

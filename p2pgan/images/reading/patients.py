@@ -119,7 +119,9 @@ def check_applied(path: Path, found: FittedImages, mentions: Sequence[Mention]) 
     table = as_text("/".join(inside))
     if is_certain:
         message = f"`{table}` has `{column}`, but gives no patient for {lacking:,} images"
-        hint = "list the images' present file names and their patients in a table: `--labels FILE`"
+        hint = (
+            "list the images' present file names and their patients in a CSV file: `--labels FILE`"
+        )
     else:
         message = f"cannot tell whether the column `{column}` of `{table}` holds patients"
         hint = f"if it does, use `--set {shell_word(f'site.patient_column={column}')}`"

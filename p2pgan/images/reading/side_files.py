@@ -8,11 +8,13 @@ import csv
 import io
 import json
 import re
+import zlib
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
+from zipfile import BadZipFile, ZipFile
 
 from p2pgan.images.reading.headers import column_key, is_id_column, is_of_a_patient, names_patients
 
@@ -21,15 +23,17 @@ Inside = tuple[str, ...]
 SIDECARS: Final[Inside] = ("files beside the images",)
 """The name of the table that they make together."""
 
-_TABLES: Final = (".csv", ".tsv", ".jsonl")
+_TABLES: Final = (".csv", ".tsv", ".jsonl", ".xlsx")
 _TEXTS: Final = (".json", ".xml", ".txt", ".yaml", ".yml")
-_HEAD_BYTES, _SIDECAR_BYTES_MAX = 1 << 13, 1 << 20
+_HEAD_BYTES, _SIDECAR_BYTES_MAX, _WORKBOOK_BYTES_MAX = 1 << 13, 1 << 20, 1 << 27
 
 _PROBED: Final = 20
 """So many files of one folder and suffix stand for all. Every table is looked at, however."""
 
 _KEY: Final = re.compile(r'"([^"\n]{1,40})"\s*:|<(\w{1,40})>')
 _KEY_OF_LINE: Final = re.compile(r"(?m)^ *(\w[\w ]{0,40})[:=]")
+_CELL: Final = re.compile(rb"<t(?: [^>]*)?>([^<\n]{1,40})</t>")
+_CELLS_IN: Final = re.compile(r"xl/(sharedStrings|worksheets/sheet1)\.xml")
 _EVERYDAY: Final = ("person", "case", "subject", "patients", "subjects", "participants")
 """Outside a header, these are as often a class or a count."""
 
@@ -50,6 +54,20 @@ class SideFile(NamedTuple):
             return self.read(most_bytes).replace(b"\0", b"").decode("utf-8-sig", "ignore")
         return ""
 
+    def head(self) -> str:
+        """Returns its first lines. Of a workbook, the first texts make a row below the header."""
+        if self.suffix != ".xlsx":
+            return self.text(_HEAD_BYTES)
+        cells = []
+        with (
+            suppress(OSError, BadZipFile, EOFError, RuntimeError, zlib.error),
+            ZipFile(io.BytesIO(self.read(_WORKBOOK_BYTES_MAX))) as book,
+        ):
+            for name in filter(_CELLS_IN.fullmatch, book.namelist()):
+                with book.open(name) as part:
+                    cells += _CELL.findall(part.read(_HEAD_BYTES))
+        return ",\n," + b",".join(cells).decode(errors="ignore")
+
 
 class Mention(NamedTuple):
     """A column or a key that names patients, and the file that has it."""
@@ -69,7 +87,7 @@ def mentions(files: Iterable[SideFile], images: Iterable[Inside]) -> Iterator[Me
         is_probed = file.suffix in _TEXTS and seen[folder, file.suffix] <= _PROBED
         if is_probed or file.suffix in _TABLES:
             is_sidecar = (folder, stem) in stems
-            if column := _patients_in(file.text(_HEAD_BYTES), file.suffix, is_sidecar=is_sidecar):
+            if column := _patients_in(file.head(), file.suffix, is_sidecar=is_sidecar):
                 yield Mention(file.inside, column)
 
 
@@ -78,7 +96,7 @@ def _patients_in(head: str, suffix: str, *, is_sidecar: bool) -> str:
     keys = ["".join(found) for found in _KEY.findall(head)]
     keys += _KEY_OF_LINE.findall(head) if is_sidecar else []
     columns = []
-    if suffix in (".csv", ".tsv", ".txt"):
+    if suffix in (".csv", ".tsv", ".txt", ".xlsx"):
         lines = head.splitlines()[: 1 if suffix == ".txt" else _PROBED]
         rows = [[cell.strip(' "#') for cell in re.split(r"[,;|\t]", line)] for line in lines]
         rows = [row for row in rows if len(row) > 1]

@@ -4,6 +4,7 @@ import io
 import json
 import random
 import shutil
+import zipfile
 
 import numpy as np
 import pytest
@@ -81,6 +82,20 @@ def test_named_patients_are_counted_or_asked_about(root, monkeypatch, seed):
         outcome = column.replace(" ", "_") in str(question).replace(" ", "_")
     assert outcome is True or outcome == PATIENTS
     assert read(root, together="file")[0] == COUNT
+
+
+@pytest.mark.parametrize("part", ["sharedStrings", "worksheets/sheet1"])
+@pytest.mark.parametrize("column", ["Patient ID", "remark"])
+def test_a_workbook_that_names_patients_is_asked_about(root, part, column):
+    cells = "".join(f'<t xml:space="preserve">{text}</t>' for text in ("file", column, *ROWS[0]))
+    with zipfile.ZipFile(root / "cohort.xlsx", "w", zipfile.ZIP_DEFLATED) as book:
+        book.writestr(f"xl/{part}.xml", f"<sst>{cells}</sst>")
+    (root / "damaged.xlsx").write_bytes(b"PK")
+    if column == "remark":
+        assert read(root)[0] == COUNT
+    else:
+        with pytest.raises(ChoiceError, match=r"`cohort\.xlsx` has `Patient ID`"):
+            read(root)
 
 
 def test_a_shard_gives_classes_and_patients(root):

@@ -31,7 +31,7 @@ def test_a_mixer_gets_each_arrival_with_its_sender_round_and_share():
     own_E = torch.zeros(1)
     incoming = {"xb": Incoming(own_E + 8, 5.0), "xa": Incoming(own_E + 9, 2.0)}
     OwnHooks(SimpleNamespace(own_exchange=exchange), "me").mix(
-        order, "D", own_E, incoming, lambda vector: 0.5
+        order, "D", own_E, incoming, lambda vector: 0.5, {}
     )
     assert seen == [(7, ("a",), 0.5), ("a", 4, 2 / 8, 9), ("b", 5, 5 / 8, 8)]
 
