@@ -7,10 +7,12 @@ from typing import get_args
 
 import pytest
 
+import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys, with_settings
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS, TRAITS, algorithm
+from p2pgan.mixing.own_calls import OwnCode
 from p2pgan.plan import compatibility
 from p2pgan.plan.compatibility import Conflict
 from p2pgan.plan.components import PROPERTIES, Choices, Clock, features, readers
@@ -54,7 +56,8 @@ def random_runs(count):
 
 
 def test_every_property_is_declared_needed_and_lost():
-    own = replace(ALGORITHMS["gossip"], has_own_messages=True)
+    sending = p2pgan.Algorithm(send=lambda at, own: own, read=lambda at, sent: sent)
+    own = replace(ALGORITHMS["gossip"], own=OwnCode(sending, "x.py:1"))
     runs = [*random_runs(400), Choices(RunConfig(), own, "virtual")]
     present = [one for run in runs for one in features(run)]
     for side in ("needs", "loses"):
