@@ -77,6 +77,11 @@ def _type(annotation: ast.expr) -> str:
     text = ast.unparse(annotation)
     if text.startswith("Annotated[datetime"):
         return "time"
+    match annotation:
+        case ast.Subscript(value=ast.Name(id="Annotated"), slice=ast.Tuple(elts=[limited, _])):
+            text = ast.unparse(limited)
+    for alias, plain in {"_Seconds": "float", "_Count": "int", "_Name": "str"}.items():
+        text = text.replace(alias, plain)
     optional = text.removesuffix(" | None")
     shown = optional.replace("|", r"\|")  # a bare one would end the cell
     return f"`{shown}`" + ("" if optional == text else ", optional")

@@ -280,7 +280,7 @@ def tables_of(text: str, at: str) -> dict[str, Any]:
         line = text.split("\n")[int(match[1]) - 1 if match else -1].strip()[:80]
         got = f"{error} in `{line}`" if line else str(error)
         raise ConfigError(expected="valid TOML", got=got, at=at, hint=syntax_hint(line)) from None
-    if re.search(r"[0-9]\.[0-9]{3}\b", text):
+    if re.search(r"\b[1-9][0-9]{0,2}\.[0-9]{3}\b", text):
         _check_spellings(text, at)
     return tables
 

@@ -17,10 +17,10 @@ import msgspec
 from msgspec.structs import replace
 
 from p2pgan.protocol.instructions import Send
-from p2pgan.protocol.messages import MAX_LOG_BYTES, Telling
+from p2pgan.protocol.messages import MAX_LISTED, MAX_LOG_BYTES, Telling
 from p2pgan.record import schema
 from p2pgan.record.presence import Presence
-from p2pgan.record.schema import STATES_TOLD, UNRECORDED, Account
+from p2pgan.record.schema import LINKS_TOLD, STATES_TOLD, UNRECORDED, Account
 
 _EVERY_S: Final = 3.0
 """The interval between a site's accounts, for each member of the group."""
@@ -164,8 +164,12 @@ def _aged(held: _Held, now: float) -> Telling:
 
 
 def _fitted(told: Telling) -> Telling:
-    """Shortens the lists of a message until it fits a header."""
-    while len(msgspec.msgpack.encode(told)) > MAX_LOG_BYTES:
+    """Shortens the lists of a message until it fits a header and their own limits."""
+    while (
+        len(msgspec.msgpack.encode(told)) > MAX_LOG_BYTES
+        or len(told.reached) > MAX_LISTED
+        or len(told.account.links) > LINKS_TOLD
+    ):
         account = told.account
         links = [*account.links.items()]
         account = replace(

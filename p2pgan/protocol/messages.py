@@ -630,7 +630,7 @@ class Telling(_Message, frozen=True, kw_only=True, tag="account"):
     number: Count
     """It rises with each account of that site."""
     account: Account
-    reached: tuple[Name, ...] = ()
+    reached: Annotated[tuple[Name, ...], msgspec.Meta(max_length=MAX_LISTED)] = ()
     """The members that need not be told."""
 
 

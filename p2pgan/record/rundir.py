@@ -24,6 +24,8 @@ import math
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from copy import deepcopy
+from functools import lru_cache
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final, Self
@@ -32,8 +34,8 @@ import msgspec
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import worded
-from p2pgan.config.toml import RUN_TABLE, read_tables
-from p2pgan.errors import RecordError
+from p2pgan.config.toml import RUN_TABLE, tables_of
+from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import entries_of, natural, write_atomic
 from p2pgan.record import reader
 from p2pgan.record.order import Gulps, LogMerger
@@ -42,10 +44,13 @@ from p2pgan.record.schema import Record, encode
 from p2pgan.system.locks import is_abandoned, is_in_use
 from p2pgan.text.decoding import decode
 from p2pgan.text.escaping import shell_word
-from p2pgan.text.reading import BYTES_MAX, check_size, limited_depth, read_json, shallow
+from p2pgan.text.reading import BYTES_MAX, check_size, limited_depth, read_json, read_text, shallow
 
 _ID_BYTES_MAX = 128
 """Well below the 255 bytes that file systems allow a name."""
+
+_tables_of: Final = lru_cache(maxsize=4)(tables_of)
+"""One command asks for the settings of a run many times."""
 
 
 class RunDirectory:
@@ -160,7 +165,7 @@ class RunDirectory:
         Raises:
             ConfigError: if the file cannot be read or is not TOML.
         """
-        return read_tables(self.run_toml)
+        return deepcopy(_tables_of(read_text(self.run_toml, ConfigError), str(self.run_toml)))
 
     def made_by(self) -> dict[str, str]:
         """Returns the commit and the package versions that made the run; empty if not recorded.

@@ -186,14 +186,19 @@ class StateChanged(Body, frozen=True, kw_only=True):
 STATES_TOLD: Final = 24
 """The most changes of state in an account, and the most losses of a neighbor."""
 
+LINKS_TOLD: Final = 256
+"""The most neighbors in an account."""
+
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
+_Name = Annotated[str, msgspec.Meta(max_length=128)]
+_LATEST: Final = msgspec.Meta(max_length=STATES_TOLD)
 
 
 class Account(Body, frozen=True, kw_only=True):
     """Another site of the group has told how it fares. Times are seconds before this record."""
 
-    site: str
+    site: _Name
     """Id of the site."""
     valid_s: _Seconds
     """For how long the account holds if no other follows."""
@@ -201,13 +206,15 @@ class Account(Body, frozen=True, kw_only=True):
     """Rounds finished."""
     iterations: _Count
     """Iterations so far."""
-    states: list[tuple[_Seconds, NodeState]]
+    states: Annotated[list[tuple[_Seconds, NodeState]], _LATEST]
     """When it has entered its latest states."""
-    links: dict[str, tuple[_Count, _Count, _Count, _Count]]
+    links: Annotated[
+        dict[_Name, tuple[_Count, _Count, _Count, _Count]], msgspec.Meta(max_length=LINKS_TOLD)
+    ]
     """For each neighbor, the vectors and bytes sent to it, and those received from it."""
     other_bytes: _Count
     """The payload of its other messages, such as feedback."""
-    lost: list[tuple[str, _Seconds, _Seconds | None]]
+    lost: Annotated[list[tuple[_Name, _Seconds, _Seconds | None]], _LATEST]
     """Its latest losses of a neighbor, each with its start and any end."""
 
 

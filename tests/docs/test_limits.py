@@ -19,7 +19,12 @@ def unbounded(kind, at):
         case inspect.TupleType():
             for place, one in enumerate(kind.item_types):
                 yield from unbounded(one, f"{at}[{place}]")
-        case inspect.VarTupleType():
+        case inspect.DictType():
+            if kind.max_length is None:
+                yield at
+            yield from unbounded(kind.key_type, f"{at} key")
+            yield from unbounded(kind.value_type, f"{at}[]")
+        case inspect.VarTupleType() | inspect.ListType():
             if kind.max_length is None:
                 yield at
             yield from unbounded(kind.item_type, f"{at}[]")

@@ -58,6 +58,8 @@ def values(kind):
     origin, arguments = get_origin(kind), get_args(kind)
     if kind in PLAIN:
         return PLAIN[kind]
+    if origin is Annotated and arguments[1].max_length:
+        return values(arguments[0]).filter(lambda one: len(one) <= arguments[1].max_length)
     if origin is Annotated:
         return st.integers(arguments[1].ge, 10**9).map(arguments[0])
     if origin is tuple:

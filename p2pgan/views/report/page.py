@@ -9,6 +9,7 @@ import hashlib
 import math
 from collections.abc import Mapping
 from datetime import datetime
+from functools import cache
 from importlib import resources
 from pathlib import Path
 from typing import Any, Final
@@ -250,6 +251,7 @@ def filled(name: str, /, **values: Any) -> str:
     return _template(name).render(**values, **_style())
 
 
+@cache
 def _template(name: str) -> jinja2.Template:
     environment = jinja2.Environment(
         loader=jinja2.PackageLoader("p2pgan.views.report"),
