@@ -41,7 +41,7 @@ def mirror_of(members: Sequence[str], keys: Path | None, overlay: Path | None = 
     from p2pgan.overlay.files import read
 
     if not (members or overlay):
-        raise ConfigError(message="give a member's address, or `--overlay`", at="ADDRESS")
+        raise typer.BadParameter("give a member's address, or `--overlay`", param_hint="ADDRESS")
     group, ring = read(overlay) if overlay else None, None
     keys = keys or (Path("keys") if group and group.public_keys else None)
     if keys is not None:

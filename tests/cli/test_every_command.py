@@ -69,6 +69,7 @@ def test_commands_that_train_and_use_a_generator(terminal):
     outcome = json.loads(Path("audit.json").read_text())["outcome"]
     terminal.run("p2pgan export run --out generator.safetensors")
     assert json.loads(Path("generator.json").read_text())["audit"]["outcome"] == outcome
+    assert "north" in terminal.run("p2pgan verdicts run")
     assert "cannot erase" in terminal.run("p2pgan withdraw run south --yes")
     assert not Path("run/report.html").exists()
 

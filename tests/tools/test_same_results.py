@@ -15,7 +15,7 @@ def test_only_cases_with_other_results_are_reported(monkeypatch, capsys):
     new = {
         "same": run_case(Case("lockstep", {"daemon.wait_s": 1.0})),  # lockstep does not read it
         "seed": run_case(Case("lockstep", {"seed": 1})),
-        "refused": run_case(Case("virtual", {"algorithm": "centralised"})),
+        "refused": run_case(Case("virtual", {"algorithm": "gossip-feedback"})),
         "broken": {ERROR: "KeyError: 'G'"},
         "unsupported": REFUSED,
     }

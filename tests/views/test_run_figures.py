@@ -7,7 +7,6 @@ import pytest
 from msgspec.structs import replace
 
 from p2pgan.overlay.generate import generate
-from p2pgan.record.schema import Problem
 from p2pgan.record.scores import ScorePoint, spread
 from p2pgan.views import run_figures
 from p2pgan.views.summary import Curves, summarise
@@ -24,15 +23,6 @@ def test_figures_have_captions_for_titles_and_a_coordinator_has_its_star(run, mo
     assert {(one.get_figwidth(), one.get_suptitle()) for one in kept.values()} == {(3.5, "")}
     assert [text.get_text() for text in kept["samples.png"].axes[0].texts] == ["node 2", "node 10"]
     assert "5 nodes, 4 edges" in kept["overlay.png"].get_label()
-
-
-def test_a_run_that_nears_its_images_has_no_picture_of_samples(run, monkeypatch):
-    monkeypatch.setattr(run_figures, "publish", lambda one, path: None)
-    outcome = Mock(problems=[Problem(code="nears_images")])
-    monkeypatch.setattr(run_figures.RunState, "outcome", lambda state: outcome)
-    ring, images = generate("ring", 4, np.random.default_rng(0)), np.zeros((2, 1, 8, 8))
-    paths = run_figures.draw_run(run, ring, "gossip", {"0": images})
-    assert [path.stem for path in paths] == ["scores", "overlay"]
 
 
 def test_only_the_fid_is_logarithmic_and_has_the_level_of_real_images(run):

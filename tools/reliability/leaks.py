@@ -126,6 +126,7 @@ class Chain:
             yield f"sample {kept}", lambda kept=kept: self._sampled(kept)
             yield f"export {kept}", lambda kept=kept: self._exported(kept)
             yield f"generator {kept}", lambda kept=kept: self._generated(kept)
+        yield "figures", self._drawn
         yield "audit", lambda: self._shown("audit", "audit.html")
         yield "report", lambda: self._shown("logs report", "report.html")
         yield "tensorboard", lambda: self._shown("logs export --format tensorboard", "board")
@@ -146,6 +147,9 @@ class Chain:
             made = run.generator(accept_leak=accept_leak)(torch.randn(50, run.latent))
             return 127.5 * (made.numpy() + 1)
         return np.zeros(0)
+
+    def _drawn(self) -> np.ndarray:
+        return self.real if any(self.run.glob("pictures/samples*")) else np.zeros(0)
 
     def _shown(self, words: str, name: str) -> np.ndarray:
         """Any strip of samples counts as the real images, since all checkpoints copy those."""

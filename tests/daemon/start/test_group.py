@@ -155,7 +155,7 @@ def test_a_wrong_line_is_named_and_no_secret_is_repeated(lines, line, told):
         ("--minutes 1 -i 5", "not both"),
         ("--nodes 3", "cannot be combined"),
         ("--format graphml", "JSON"),
-        ("--sites nowhere.txt", "cannot read the list"),
+        ("--sites nowhere.txt", "cannot read the file"),
     ],
 )
 def test_wrong_settings_are_refused_before_the_file_is_handed_out(more, told):

@@ -20,12 +20,14 @@ def test_no_copy_leaves_after_a_chain_of_steps(root, seed):
 
 def test_without_the_findings_copies_would_leave_by_every_way(root, tmp_path, monkeypatch):
     monkeypatch.setattr("p2pgan.record.release.open_findings", lambda *_: [])
-    monkeypatch.setattr("p2pgan.record.release.searched_until", lambda _: leaks.ITERATIONS)
+    monkeypatch.setattr("p2pgan.record.release.searched_until", lambda _: 2 * leaks.ITERATIONS)
     chain = leaks.Chain(root, tmp_path, 0)
+    chain.resume()
     chain.move_images()
     try:
         shares = {name: chain.copied_share(way()) for name, way in chain.ways_out()}
     finally:
         chain.move_images()
     leaking = {name for name, share in shares.items() if share > 0.1}
-    assert leaking >= {"sample last", "export last", "generator last", "report", "tensorboard"}
+    assert leaking >= {"sample last", "export last", "generator last"}
+    assert leaking >= {"figures", "report", "tensorboard"}
