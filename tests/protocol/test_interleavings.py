@@ -41,7 +41,7 @@ def test_any_order_of_deliveries_losses_and_stops(party_of, last_step, data):
     steps = {} if name is None else {"last_step": last_step(name, edges, rounds=5)}
     way = data.draw(st.sampled_from(["push", "mass", "pair", "swap"]))
     if way == "swap":
-        steps |= {"groups": (("G",),), "swap": SWAP}
+        steps |= {"bundles": (("G",),), "swap": SWAP}
     own = {node: {"weighting": SumWeights(conserves=True)} for node in "ABCD" if way == "mass"}
     seed = data.draw(st.integers(0, 2**32 - 1))
     party = party_of(edges, seed=seed, wait_s=1.0, exchange=way, overrides=own, **steps)
@@ -151,7 +151,7 @@ def listen(party_of, last_step, name, way, talk):
     if way == "mass":
         steps["weighting"] = SumWeights(conserves=True)
     if way == "swap":
-        steps |= {"groups": (("G",),), "swap": SWAP}
+        steps |= {"bundles": (("G",),), "swap": SWAP}
     party = party_of(PAIR, exchange=way, **steps)
     machine = party.members["A"].machine
     party.start("A")

@@ -44,7 +44,7 @@ _LINE_INCHES: Final = 0.145
 _LETTERS_PER_INCH: Final = 18
 
 
-class ExportedTable(Drawing, frozen=True):
+class ExportedTable(Drawing, frozen=True, tag="table"):
     """A table to export. Without column titles (`head`), each row is a name and a value."""
 
     rows: list[list[Cell]]
@@ -123,7 +123,7 @@ class Sheet(msgspec.Struct, frozen=True):
     fid: float | None = None
 
 
-class SampleGrids(Drawing, frozen=True):
+class SampleGrids(Drawing, frozen=True, tag="samples"):
     """Labeled grids of generated images to export, drawn side by side."""
 
     sheets: Annotated[list[Sheet], SOME]
@@ -146,7 +146,7 @@ class SampleGrids(Drawing, frozen=True):
         draw_sheets(figure, *self._grid())
 
 
-class ClassCounts(Drawing, frozen=True):
+class ClassCounts(Drawing, frozen=True, tag="classes"):
     """The number of images of each class that each node holds."""
 
     nodes: Annotated[list[str], SOME]

@@ -65,7 +65,7 @@ _SIGNS: Final[Mapping[str, dict[str, Any]]] = {
 """The symbol of each kind of incident."""
 
 
-class Drawing(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=str.lower):
+class Drawing(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
     """The description of a table, chart or picture."""
 
     def inches_wide(self) -> float:
@@ -245,7 +245,7 @@ def _at_floor(axes: Axes) -> dict[str, Any]:
     return {"transform": axes.get_xaxis_transform(), "clip_on": False}
 
 
-class Chart(Drawing, frozen=True):
+class Chart(Drawing, frozen=True, tag="chart"):
     """Curves with a band from their minimum to their maximum."""
 
     x: str
@@ -328,7 +328,7 @@ class Chart(Drawing, frozen=True):
         yield from ((shade, "faults") for shade in shades[:1])
 
 
-class Matrix(Drawing, frozen=True):
+class Matrix(Drawing, frozen=True, tag="matrix"):
     """A heat map with a value for each pair of nodes."""
 
     what: str
@@ -385,7 +385,7 @@ class Matrix(Drawing, frozen=True):
         color_bar(axes, ScalarMappable(scale, ramp()), label=short(self.what, 40), ticks=ticks)
 
 
-class NodeLanes(Drawing, frozen=True):
+class NodeLanes(Drawing, frozen=True, tag="lanes"):
     """A timeline with a lane for each node."""
 
     x: str

@@ -76,7 +76,7 @@ class MapNode(msgspec.Struct, frozen=True):
         return {"marker": shape, "fillstyle": "none" if self.hollow else "full"}
 
 
-class Map(Drawing, frozen=True):
+class Map(Drawing, frozen=True, tag="map"):
     """The graph of nodes, as far as it lies within `width` and `height`, with its legend."""
 
     width: Length

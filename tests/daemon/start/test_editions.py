@@ -22,6 +22,7 @@ from p2pgan.daemon.startup import keyring_of
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.models import model
+from p2pgan.images.mixture.generator import MixtureGenerator
 from p2pgan.node.saving import ledger_of
 from p2pgan.overlay import files
 from p2pgan.overlay.group_file import code_of, history_of
@@ -307,8 +308,8 @@ def test_the_terms_are_told_first_and_again_only_if_they_change():
 def test_no_start_spends_a_sites_budget_twice(mishap, is_next):
     def sent(run):
         _, experiment = begun("data=scans", run=run)
-        generator = experiment.model.family.layer.module
-        offered = torch.rand(generator.rows * (1 + sum(generator.parts))) + 1
+        blank = experiment.model.family.blank_release(experiment.model.sites[1])
+        offered = torch.rand_like(blank) + 1
         return ledger_of(experiment, "a", run.checkpoint("a")).once(offered)
 
     write_scans()
@@ -331,8 +332,8 @@ def test_no_start_spends_a_sites_budget_twice(mishap, is_next):
 def test_a_private_site_shares_the_same_test_statistics_in_every_start():
     def sent(resume=False):
         _, experiment = begun("data=scans", resume=resume)
-        generator = experiment.model.family.layer.module
-        release = torch.ones(generator.rows * (1 + sum(generator.parts)))
+        blank = experiment.model.family.blank_release(experiment.model.sites[1])
+        release = torch.ones_like(blank)
         ledger_of(experiment, "a", RUN.checkpoint("a")).once(release)
         assert experiment.sums("a") != experiment.sums("a")
         return shared_sums(experiment, "a", RUN.checkpoint("a").parent)
@@ -429,8 +430,8 @@ def test_the_organizer_is_told_of_a_budget_above_the_last_epsilon():
 def test_the_organizer_is_told_what_a_privacy_account_holds_fixed(change, is_refused):
     done(f"{FIRST} {DIGITS} --set privacy.epsilon=3")
     _, experiment = begun()
-    generator = experiment.model.family.layer.module
-    release = torch.ones(generator.rows * (1 + sum(generator.parts)))
+    blank = experiment.model.family.blank_release(experiment.model.sites[1])
+    release = torch.ones_like(blank)
     ledger_of(experiment, "a", RUN.checkpoint("a")).once(release)
     told = p2pgan(f"{NEXT} --fresh {change}")
     assert told.exit_code == 0
@@ -450,8 +451,10 @@ def test_a_private_site_sends_its_first_statistics_whoever_joins_or_leaves(is_da
     def sent():
         """Returns the rows that `a` sends. Each call offers other values for a first release."""
         _, experiment = begun()
-        generator = experiment.model.family.layer.module
-        offered = torch.zeros(generator.rows, 1 + sum(generator.parts))
+        blank = experiment.model.family.blank_release(experiment.model.sites[1])
+        offered = blank.clone().view(
+            MixtureGenerator.rows_of(experiment.model.classes, experiment.model.sites[1]), -1
+        )
         offered[:3] = torch.rand(3, offered.shape[1]) + 1
         rows = ledger_of(experiment, "a", RUN.checkpoint("a")).once(offered.flatten())
         return generator.slots, rows.view_as(offered)[:4]
