@@ -147,7 +147,8 @@ def test_no_mark_and_no_small_class_leaves_a_site(train, is_private, tmp_path, m
     for site, layout in zip(SITES, [*LAYOUTS][first : first + 2], strict=True):
         write_site(root / site / "scans", layout, rng)
     run, sent = train(root, f"{SMALL} {PRIVATE if is_private else '-i 4'}")
-    found = {path.name: marks_in(path) for path in (*sent, *write_shared(run))}
+    figures = (run / "pictures").glob("*.svg")
+    found = {path.name: marks_in(path) for path in (*sent, *figures, *write_shared(run))}
     assert not any(found.values()), str({name: marks for name, marks in found.items() if marks})
     assert {path.name for path in Path("shared/samples").glob("*/")} == {"dark", "light"}
     assert p2pgan.open(run).outcome.status == 0

@@ -32,9 +32,9 @@ from tools.make_golden import DIGITS, FOLDER, Curve, difference
 
 RUNS: dict[str, dict[str, Any]] = {"images": {}, "masks": {"masks": True}}
 
-TOLERANCE = 0.01
+TOLERANCE = 0.02
 """The relative difference that another processor's rounding may make. PyTorch's kernels for SSE,
-AVX2 and AVX-512 differ by up to 0.007."""
+AVX2 and AVX-512 differ by up to 0.007, and two makes of processor by 0.012."""
 
 SETTINGS: dict[str, Any] = {
     "iterations": 6,

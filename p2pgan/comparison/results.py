@@ -34,7 +34,7 @@ from p2pgan.pixels import Floats
 from p2pgan.record.rundir import write_text_atomic
 from p2pgan.results.saved import Run
 from p2pgan.text.wording import number_text
-from p2pgan.views.site_names import site_names
+from p2pgan.views.site_names import shared_names
 from p2pgan.views.terminal.sentences import node_name
 
 SAMPLES = 12
@@ -225,7 +225,7 @@ def _samples(row: RunResults, readable: _Readable, released: Released) -> tuple[
     except P2PGanError as error:
         readable.leave_out(row, error)
         return None
-    name = site_names(run.directory).get(node) or node_name(node)
+    name = shared_names(run.directory).get(node) or node_name(node)
     of_node = f", {name}" if cell.nodes > 1 else ""
     fid = "diverged" if row.state == "diverged" else "not scored"
     fid = f"FID {number_text(fids[node])}" if node in fids else fid

@@ -23,7 +23,7 @@ from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import as_used
 from p2pgan.views.drawing.charts import CHART_INCHES, Chart, Line, Span
 from p2pgan.views.pictures import DPI, samples_figure, tiles
-from p2pgan.views.site_names import site_names, with_site_names
+from p2pgan.views.site_names import shared_names, with_site_names
 from p2pgan.views.summary import ConsensusPoint, RunState, RunSummary
 
 SHADED_MAX: Final = 20
@@ -152,7 +152,7 @@ def draw_run(
     figures, state = {}, RunState.read(directory)
     summary, recognitions = state.summary(), state.recognitions
     if images:
-        names = {COORDINATOR: COORDINATOR, **site_names(directory)}
+        names = {COORDINATOR: COORDINATOR, **shared_names(directory)}
         rows = {
             names.get(node, f"node {node}"): images[node] for node in sorted(images, key=natural)
         }
@@ -160,7 +160,8 @@ def draw_run(
     figures["scores"] = scores_figure(summary)
     if summary.virtual_s is not None:
         figures["scores-time"] = scores_figure(summary, by_time=True)
-    figures["overlay"] = overlay_figure(as_used(with_site_names(overlay, directory), algorithm))
+    overlay = with_site_names(overlay, shared_names(directory))
+    figures["overlay"] = overlay_figure(as_used(overlay, algorithm))
     if recognitions.last:
         figures["discriminators"] = recognition_figure(recognitions)
     paths = [directory.pictures / f"{name}.png" for name in figures]

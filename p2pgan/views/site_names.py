@@ -111,12 +111,12 @@ def ids_in(log: Log) -> Mapping[str, str]:
 
 def relabeled(overlay: Overlay, log: Log) -> Overlay:
     """Returns a run's overlay with its nodes called as in the records of `log`."""
-    return with_site_names(overlay, log) if isinstance(log, _Retold) else overlay
+    return with_site_names(overlay, log.names) if isinstance(log, _Retold) else overlay
 
 
-def with_site_names(overlay: Overlay, log: Log) -> Overlay:
+def with_site_names(overlay: Overlay, names: Names) -> Overlay:
     """Returns a run's overlay with its sites' names in place of node ids."""
-    if not (names := site_names(log)):
+    if not names:
         return overlay
     from p2pgan.overlay.files import from_node_link, to_node_link
 
@@ -124,7 +124,7 @@ def with_site_names(overlay: Overlay, log: Log) -> Overlay:
     for row in (*tables["nodes"], *tables["edges"]):
         for key in row.keys() & {"id", "source", "target"}:
             row[key] = names.get(row[key], row[key])
-    return from_node_link(tables, str(log))
+    return from_node_link(tables, "the run's overlay")
 
 
 def as_in(log: Log, node: str) -> str:
@@ -211,6 +211,12 @@ def _shortened(names: list[str]) -> list[str]:
     return [f"site-{number}" for number in range(len(names))]
 
 
+def shared_names(log: Log) -> Names:
+    """Returns the names of a run's sites for a page or a figure that is passed on."""
+    names = site_names(log)
+    return dict(zip(names, _shortened([*names.values()]), strict=True))
+
+
 class Disclosure:
     """The rules for one run. `log` reads as the given one does, but holds nothing local.
 
@@ -221,7 +227,7 @@ class Disclosure:
     def __init__(self, log: Log, *, is_named: bool) -> None:
         begun, names = beginning_of(log), site_names(log)
         self._left_out = {*(begun.class_names or ())} - _held(begun) if _has_counts(begun) else ()
-        self.names = dict(zip(names, _shortened([*names.values()]), strict=True))
+        self.names = shared_names(log)
         """The sites' names by the ids of their nodes."""
         self._paths = {names[node]: short for node, short in self.names.items()}
         names = self.names if is_named else {}

@@ -24,7 +24,7 @@ from p2pgan.record.rundir import withdrawn
 from p2pgan.results.saved import Run
 from p2pgan.results.site_images import held_out_of, images_of, part_of
 from p2pgan.stored.results import overlay_tells_slots
-from p2pgan.views.site_names import Disclosure
+from p2pgan.views.site_names import shared_names
 
 
 def learned_part(data: Dataset, sampler: Sampler) -> Dataset:
@@ -94,7 +94,7 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     if is_own_site:
         site = own_site(run, plan, whole, node)
         return Subject(data=data, sites=[site], classes=classes, is_of_node=True)
-    names = site_names(config, plan.nodes) | Disclosure(run.directory, is_named=False).names
+    names = site_names(config, plan.nodes) | shared_names(run.directory)
     if not plan.tests:  # the nodes have shards of one data set, and no names but their ids
         names = {one: f"node {one}" for one in names}
     owners = {names[one]: partial(_images_at, plan, one) for one in plan.shards}

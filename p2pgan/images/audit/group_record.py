@@ -22,14 +22,14 @@ from p2pgan.results.stored_privacy import sites_of
 from p2pgan.stored.results import recorded_keys
 from p2pgan.stored.verdicts import has_verdicts
 from p2pgan.views.report.page import filled
-from p2pgan.views.site_names import site_names
+from p2pgan.views.site_names import shared_names
 
 
 def group_record(run: Run, node: str) -> dict[str, Any]:
     """Returns the record of a run, with the verdicts on the generator of `node`."""
     generator = fingerprint_of(run.checkpoint(node).generator)
     known = release.by_site(verdicts_on(run.file(node)), generator)
-    names, keys = site_names(run.directory), public_keys(run, node)
+    names, keys = shared_names(run.directory), public_keys(run, node)
     sites = [
         {
             "name": names.get(site, site),

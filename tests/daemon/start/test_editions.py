@@ -457,7 +457,7 @@ def test_a_private_site_sends_its_first_statistics_whoever_joins_or_leaves(is_da
         )
         offered[:3] = torch.rand(3, offered.shape[1]) + 1
         rows = ledger_of(experiment, "a", RUN.checkpoint("a")).once(offered.flatten())
-        return generator.slots, rows.view_as(offered)[:4]
+        return experiment.model.sites[1], rows.view_as(offered)[:4]
 
     done(f"{FIRST} {DIGITS} --set privacy.epsilon=3")
     _, first = sent()

@@ -99,8 +99,8 @@ def test_who_was_lied_to_is_heard_all_the_same(party_of, exchange):
 
 
 @pytest.mark.parametrize("exchange", ["mass", "pair"])
-def test_one_weight_or_pair_is_of_one_group(party_of, independent, exchange):
-    with pytest.raises(LocalProtocolError, match="one group"):
+def test_one_weight_or_pair_is_of_one_bundle(party_of, independent, exchange):
+    with pytest.raises(LocalProtocolError, match="one bundle"):
         party_of(PAIR, bundles=independent, exchange=exchange)
 
 
