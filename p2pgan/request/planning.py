@@ -141,8 +141,7 @@ def plan_run(
         check_clock(request.config, "lockstep" if clock == "torchrun" else clock)
     chosen = choose_settings(request, say)
     config = daemon.agreed(chosen.config) if daemon else chosen.config
-    if line := request.sources.unread(config, clock):
-        say(line)
+    unread = request.sources.unread(config, clock)
     if (start_s is not None or request.is_processor_time) and is_instant(config):
         minutes = None
     if minutes:
@@ -150,6 +149,8 @@ def plan_run(
     tell = say if daemon else _of_images(config, briefing, is_timed=bool(minutes))
     with reading_progress(briefing or unheard):
         plan = prepared(config, clock, tell, daemon)
+    if unread:  # only now, since a setting that is refused is not without effect
+        say(unread)
     if not isinstance(plan, LoadedPlan):
         return PlannedStart(plan, clock, None, chosen.reasons)
     is_warned = request.is_new or not daemon

@@ -206,7 +206,7 @@ def test_a_node_comes_to_daemons_with_partial_views(tmp_path, until):
             assert bodies(own, VectorReceived)[0].purpose == "gift"
             until(lambda: {body.peer for body in bodies(own, VectorMixed)} == {*"012"})
             process.kill()
-        until(lambda: PeerLost(peer="new", reason="silent") in bodies(run, PeerLost))
+        until(lambda: ("new", "silent") in {(b.peer, b.reason) for b in bodies(run, PeerLost)})
 
 
 @pytest.mark.slow

@@ -65,7 +65,7 @@ def test_below_a_path_neither_requests_nor_the_token_leave_it(show, run):
         try:
             page = show(process.stdout.readline().strip().replace("/?", "?"))
             run.write("a", PeerLost(peer="b", reason="silent"), 5.0)
-            expect(page.get_by_test_id("legend")).to_contain_text("1 dead")
+            expect(page.get_by_test_id("legend")).to_contain_text("1 suspect")
             asked = page.evaluate("performance.getEntriesByType('resource').map((r) => r.name)")
             below = {urlsplit(url).path.removeprefix("/user/ada/proxy/") for url in asked}
             assert {path.partition("/")[0] for path in below} == {"static", "api"}
