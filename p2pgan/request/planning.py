@@ -141,7 +141,6 @@ def plan_run(
         check_clock(request.config, "lockstep" if clock == "torchrun" else clock)
     chosen = choose_settings(request, say)
     config = daemon.agreed(chosen.config) if daemon else chosen.config
-    unread = request.sources.unread(config, clock)
     if (start_s is not None or request.is_processor_time) and is_instant(config):
         minutes = None
     if minutes:
@@ -149,8 +148,8 @@ def plan_run(
     tell = say if daemon else _of_images(config, briefing, is_timed=bool(minutes))
     with reading_progress(briefing or unheard):
         plan = prepared(config, clock, tell, daemon)
-    if unread:  # only now, since a setting that is refused is not without effect
-        say(unread)
+    if line := request.sources.unread(config, clock):  # a refusal of the settings comes first
+        say(line)
     if not isinstance(plan, LoadedPlan):
         return PlannedStart(plan, clock, None, chosen.reasons)
     is_warned = request.is_new or not daemon

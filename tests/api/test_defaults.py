@@ -33,9 +33,10 @@ def test_every_node_that_is_drawn_as_its_samples_saves_some():
     assert tuned(RunConfig()).samples.nodes == 32
 
 
-def test_recipes_stay_as_they_are_but_the_quick_start():
+def test_recipes_stay_as_they_are_unless_they_ask_for_the_best_defaults():
     configs = {name: recipe(name).config for name in names()}
-    assert [name for name, config in configs.items() if tuned(config) != config] == ["quickstart"]
+    changed = [name for name, config in configs.items() if tuned(config) != config]
+    assert changed == ["quickstart", "under-faults"]
 
 
 def on_images(folder, **options):

@@ -146,5 +146,8 @@ def test_a_generator_that_makes_training_images_again(tmp_path, monkeypatch):
     assert "training images: " in result.stderr
     assert json.loads(Path("b.json").read_text())["copies"]["many"]
     assert "same" not in Path("b.json").read_text()
-    done("run", "--out", "c.safetensors", "--data", "others")
+    ask = ("run", "--out", "c.safetensors", "--data", "others")
+    assert "reproduces training images" in complaint(
+        ConfigError, *ask
+    )  # other images clear nothing
     assert "at others" in complaint(P2PGanError, "run", "--out", "d.pt2", "--data", "others/no")

@@ -27,7 +27,7 @@ _HEAD_MAX: Final = 20
 """The number of leading rows that are searched for the header."""
 
 _MISSING: Final = frozenset({"", "-", "NA", "N/A", "n/a", "NaN", "nan", "NULL", "null", "None"})
-_NO_ID: Final = re.compile(r"""^['"(\[*#\u201c]|^(--|<?->)$| (--|<?->) |[\t;|]|^,|,$""")
+_NO_ID: Final = re.compile(r"""^['"*#\u201c]|^[(\[][^)\]]*$|^(--|<?->)$| (--|<?->) |[\t;|]|^,|,$""")
 """Matches what results from a wrong separator or quote, a failed formula, an arrow or brackets."""
 
 _LAYOUTS: Final = (
