@@ -44,7 +44,7 @@ def test_help_lists_daily_commands_first():
     assert result.exit_code == 0
     assert re.findall(r"(?m)^(\w[\w ]+):$", result.stdout)[1:3] == ["Train", "Results"]
     assert " ".join(re.findall(r"(?m)^  ([a-z]+)  ", result.stdout)) == (
-        "train simulate compare up runs dashboard sample score audit export personalise "
+        "train simulate compare up runs dashboard sample score audit verdicts export personalise "
         "withdraw logs recipes config data overlay doctor keys node"
     )
     assert Path(result.stdout.partition("The manual: ")[2].strip(), "reference").is_dir()
@@ -216,7 +216,7 @@ def test_no_room_for_the_output_is_one_line():
 
 
 @pytest.mark.parametrize(
-    ("command", "lacks"), [("simulate", 0), ("compare", 0), ("up", 2), ("node start", 2)]
+    ("command", "lacks"), [("simulate", 0), ("compare", 0), ("up", 1), ("node start", 1)]
 )
 def test_help_explains_each_algorithm_of_a_command_in_one_line(command, lacks):
     text = CliRunner().invoke(app, [*command.split(), "--help"]).stdout

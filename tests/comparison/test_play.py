@@ -344,6 +344,7 @@ def stops(monkeypatch):
     monkeypatch.setattr(
         compare_module, "prepared", lambda planned, _: types.SimpleNamespace(config=planned.config)
     )
+    monkeypatch.setattr(compare_module, "inputs_of", lambda _: {})
     return names
 
 
