@@ -66,7 +66,7 @@ def grid(*vary, of=None, algorithms=None, nodes=None, seeds=None, **options):
 def test_tables_are_written_and_the_first_is_shown(app, tmp_path):
     result = run(app, *TINY, *GRID)
     assert result.exit_code == 0
-    assert "| gossip |  |" in result.stdout
+    assert re.search(r"\| gossip +\| [0-9]+.* kB +\|", result.stdout)
     assert "here/table.md" in result.stdout
     assert "2 runs to train" in result.stderr
     assert "[2/2] gossip-n2-s0: FID" in result.stderr
@@ -159,7 +159,7 @@ def test_a_damaged_run_is_told_and_the_table_is_shown(app, tmp_path):
     (tmp_path / "here/runs/gossip-n2-s0/events.jsonl").unlink()
     for arguments in (SMALL, ["--out", "here", "--draw-only"]):
         result = run(app, *arguments)
-        assert (result.exit_code, "| gossip |" in result.stdout) == (0, True)
+        assert (result.exit_code, "| gossip " in result.stdout) == (0, True)
         assert "gossip-n2-s0 is left out of figures" in result.stderr.splitlines()[-1]
 
 

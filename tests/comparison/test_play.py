@@ -331,11 +331,11 @@ def stops(monkeypatch):
     """Replaces training by writing a run's files. Returns the runs to interrupt, by name."""
     names = set()
 
-    def pretend(config, data_dir, path, *callbacks):
+    def pretend(plan, data_dir, path, *callbacks):
         directory = RunDirectory(path)
         summary = {"run": path.name, "interrupted": path.name in names}
         path.mkdir(parents=True)
-        directory.run_toml.write_text(tomli_w.dumps(to_tables(config)))
+        directory.run_toml.write_text(tomli_w.dumps(to_tables(plan.config)))
         directory.summary.write_text(json.dumps(summary))
         directory.state.touch()
         return Finished(directory, summary, False)

@@ -61,7 +61,7 @@ def test_a_run_of_own_networks_is_read_without_them():
 def test_comparisons(axes):
     command = f"compare --algorithms {axes} {BRIEF} --set score.final_samples=20"
     table = done(command)
-    assert f"| {axes.rpartition(':')[2]} |" in table
+    assert f"| {axes.rpartition(':')[2]} " in table
     assert done(command) == table == done("compare --draw-only --out run")
 
 

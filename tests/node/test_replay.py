@@ -37,13 +37,17 @@ def taped(tmp_path, monkeypatch):
     """Runs a coordinator and its workers in virtual time, each with a tape as daemons have one."""
     tapes = []
 
-    def assemble(experiment, overlay, seat):
+    def assemble(experiment, overlay, seat, members, simulated, row):
         def birth():
             return TapeHeader.of(experiment, overlay, seat, None)
 
         tape = Tape(seat.checkpoint.parent, birth, 10**8).__enter__()
         tapes.append(tape)
-        part = roles.assemble(experiment, overlay, seat, None, tape.settings)
+
+        def noted(settings):
+            return tape.settings(simulated(settings))
+
+        part = roles.assemble(experiment, overlay, seat, members, noted, row=row)
         machine = Heard(part.machine, tape)
         return replace(part, machine=machine)
 
@@ -93,7 +97,8 @@ def test_coordinators_and_workers_answer_the_same(taped, settings):
 
 @pytest.mark.slow
 def test_a_coordinator_that_was_started_again_has_a_second_tape(taped):
-    directory = taped({"crash": 0.02, "restart_s": 0.2}, algorithm="fl-gan", iterations=60, seed=3)
+    faults = {"iteration_s": 0.1, "scenario": ("2 stop coordinator", "2.5 return coordinator")}
+    directory = taped(faults, algorithm="fl-gan", iterations=60)
     tapes = tapes_of(directory.checkpoint("coordinator").parent)
     assert len(tapes) > 1
     births = [next(read(tape)) for tape in tapes]
