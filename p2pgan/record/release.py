@@ -10,6 +10,7 @@ Each verdict is a file in the run's folder `verdicts`, so daemons that share a r
 import hashlib
 import math
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, Literal, get_args
 
@@ -19,7 +20,7 @@ from p2pgan.config.sites import is_of_users
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import CheckOutcome
+from p2pgan.record.schema import CheckOutcome, RunOutcome
 from p2pgan.text.reading import read_json
 from p2pgan.text.wording import names_text
 
@@ -145,7 +146,17 @@ def shown_until(directory: RunDirectory) -> float:
     verdicts = [one for one in stored(directory) if not one.is_personal]
     if any(one in open_findings(verdicts, one.generator) for one in verdicts):
         return -1
+    if not verdicts and _has_ended_with_copies(directory):
+        return -1
     return searched_until(verdicts) if is_private(directory) else math.inf
+
+
+def _has_ended_with_copies(directory: RunDirectory) -> bool:
+    """Even a run on public images can copy those of the run that it has started from."""
+    with suppress(RecordError, msgspec.ValidationError):
+        outcome = msgspec.convert(directory.read_summary().get("outcome"), RunOutcome)
+        return any(problem.code == "nears_images" for problem in outcome.problems)
+    return False
 
 
 def is_private(directory: RunDirectory) -> bool:

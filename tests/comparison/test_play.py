@@ -341,10 +341,6 @@ def stops(monkeypatch):
         return Finished(directory, summary, False)
 
     monkeypatch.setattr("p2pgan.sim.lockstep.run.simulate", pretend)
-    monkeypatch.setattr(
-        compare_module, "prepared", lambda planned, _: types.SimpleNamespace(config=planned.config)
-    )
-    monkeypatch.setattr(compare_module, "inputs_of", lambda _: {})
     return names
 
 

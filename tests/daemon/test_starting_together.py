@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.daemon.forked import node_start
-from tests.docs.terminal import done, p2pgan, wait_until
+from tests.docs.terminal import done, wait_until
 from tests.ports import free_ports
 
 pytestmark = pytest.mark.slow
@@ -46,8 +46,8 @@ def test_a_node_waits_for_a_late_one_that_is_not_its_neighbor(group, names, opti
     start = group(names, f"{options} -i 200")
     nodes = [start(name) for name in names[:2]]
     wait_until(lambda: "waiting for `late` to start" in nodes[0].output, *nodes)
-    assert not list(Path().glob("run-*/*"))
-    assert "no node has begun" in str(p2pgan("node status --run run-a").exception)
+    assert {path.name for path in Path().glob("run-*/*")} <= {".new.waiting.part"}
+    assert "waiting for `late`" in done("node status --run run-a")
     nodes.append(start("late"))
     for node in nodes:
         assert node.wait() == 0, node.output
@@ -63,7 +63,7 @@ def test_a_site_with_an_old_copy_of_the_file_stops_and_is_named_by_those_who_wai
     assert nodes[0].wait() == 1
     assert "`b` has edition 2" in nodes[0].output
     wait_until(lambda: "`a` has edition 1; all need the same file" in nodes[1].output, nodes[1])
-    assert not list(Path().glob("run-*/*"))
+    assert {path.name for path in Path().glob("run-*/*")} <= {".new.waiting.part"}
 
 
 def test_the_wait_ends_and_a_site_that_comes_afterwards_does_not_wait_for_a_third(group):

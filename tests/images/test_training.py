@@ -114,14 +114,16 @@ def test_only_models_that_learn_masks_at_the_sites_have_their_own_recipe(other):
     assert recipe_of(RunConfig(**given | other)) is BASIC
 
 
-@pytest.mark.parametrize(("recipe", "sooner"), [(BASIC, 1), (MASKED, 4)])
-def test_the_unpaired_share_follows_the_images_that_a_site_has_trained_on(recipe, sooner):
+@pytest.mark.parametrize("recipe", [BASIC, MASKED])
+def test_the_unpaired_share_follows_the_images_that_a_site_has_trained_on(recipe):
     few, usual, many = (
         partial(joint_step._paired, examples_of([count], recipe=recipe)) for count in (50, 200, 900)
     )
     for steps in np.random.default_rng(0).integers(500, size=50).tolist():
         assert usual(24, steps) / 4 == pytest.approx(usual(6, 4 * steps), abs=0.5)
-        assert few(6, steps) == usual(6, sooner * steps) == many(6, sooner * steps)
+        assert usual(24, steps) == many(24, steps)
+        assert 1 <= few(24, steps) <= usual(24, 4 * steps)
+    assert few(48, 10**6) == pytest.approx(usual(48, 10**6) / 4, abs=1)
 
 
 @pytest.mark.always

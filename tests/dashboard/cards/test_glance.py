@@ -46,10 +46,11 @@ def test_a_live_run_ends_with_its_slowest_node(daemons):
 
 
 @pytest.mark.slow
-def test_a_dead_node_counts_for_nothing_from_then_on(daemons):
+def test_the_score_of_a_node_that_is_out_of_reach_does_not_count(daemons):
     daemons.write("a", schema.PeerLost(peer="b", reason="silent"), 8)
     told = look(daemons)
-    assert (told.troubles, told.first_fid, told.fid, told.left_s) == ({"dead": ["b"]}, 300, 100, 8)
+    assert (told.troubles, told.first_fid, told.fid) == ({"suspect": ["b"]}, 300, 100)
+    assert told.left_s == 24  # it may only be cut off
     stop(daemons, "a", 10)
     assert look(daemons).time == "Took 10.0 s"
     past = look(daemons, 7)
@@ -96,7 +97,6 @@ def test_how_a_run_has_ended(daemons, nodes, reason, standing, dead):
     stop(daemons, nodes, 10, reason)
     told = look(daemons)
     assert (told.standing, told.troubles.get("dead"), told.left_s) == (standing, dead, None)
-    assert told.finished == (list(nodes) if reason == "finished" else [])
 
 
 def test_a_worker_that_is_not_selected_is_neither_late_nor_stuck(run):

@@ -84,6 +84,7 @@ def torn_checkpoint(patch):
         try:
             write(self, node, path, data)
         except CheckpointError:
+            data = data() if callable(data) else data
             self._store(path, data[: len(data) // 2])
             raise
 
