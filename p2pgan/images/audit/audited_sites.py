@@ -94,7 +94,7 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     if is_own_site:
         site = own_site(run, plan, whole, node)
         return Subject(data=data, sites=[site], classes=classes, is_of_node=True)
-    names = site_names(config, plan.nodes) | shared_names(run.directory)
+    names = {**site_names(config, plan.nodes), **shared_names(run.directory)}
     if not plan.tests:  # the nodes have shards of one data set, and no names but their ids
         names = {one: f"node {one}" for one in names}
     owners = {names[one]: partial(_images_at, plan, one) for one in plan.shards}

@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import expect
 
 from p2pgan.data.sheets import png_sheet
-from p2pgan.record.schema import SamplesSaved
+from p2pgan.record.schema import NodeStopped, SamplesSaved
 from tests.dashboard.page.conftest import scrolled_to
 
 pytestmark = pytest.mark.slow
@@ -21,7 +21,9 @@ def saved(page, form):
 
 
 def test_cards_are_saved_with_the_moment_and_the_choices_shown(show, folder, site):
-    folder.add("one")
+    run = folder.add("one")
+    for node in "ab":
+        run.write(node, NodeStopped(reason="finished", iterations=20, rounds=2), 20)
     page = show(f"{site}#one")
     expect(page.locator("main .card:not(:has(button.save))")).to_have_count(0)
 
@@ -29,7 +31,7 @@ def test_cards_are_saved_with_the_moment_and_the_choices_shown(show, folder, sit
     button.press("Enter")
     page.keyboard.press("Tab")
     expect(page.get_by_role("button", name="SVG")).to_be_focused()
-    assert "<!-- up -->" in saved(page, "SVG")  # the key
+    assert "<!-- finished -->" in saved(page, "SVG")  # the key
     expect(button).to_be_focused()
 
     page.get_by_test_id("search").fill("b")
