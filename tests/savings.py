@@ -12,7 +12,6 @@ import typer.testing
 
 from p2pgan.gan.scoring import hub
 from p2pgan.request import briefing
-from p2pgan.views.report import page
 
 _sha256 = hub._sha256
 
@@ -35,7 +34,6 @@ def skip_sync(descriptor):
 
 hub._sha256 = hash_weights_once
 os.fsync = skip_sync
-page._template = cache(page._template)
 briefing._TRIAL_S = 0.02  # a command times its training for a moment only
 
 # `CliRunner` builds all commands for every call, which takes longer than most of them run.

@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -264,7 +263,7 @@ def subject_of(whole, monkeypatch, tmp_path):
     given = SimpleNamespace(dataset=DATA, classes=("given",))
     monkeypatch.setattr(_audited_sites, "images_of", lambda *_: given)
     monkeypatch.setattr(_audited_sites, "site_names", lambda *_: {"0": "north", "1": "/b"})
-    monkeypatch.setattr(_audited_sites, "Disclosure", Mock(return_value=Mock(names={"1": "south"})))
+    monkeypatch.setattr(_audited_sites, "shared_names", lambda _: {"1": "south"})
 
     def find(dataset, tests, table, *, is_pooled=False, path=None, place=None):
         monkeypatch.setattr(_audited_sites, "remembered", lambda *_: place)
