@@ -275,7 +275,7 @@ class PeerDegraded(Body, frozen=True, kw_only=True):
 
 
 class PeerLost(Body, frozen=True, kw_only=True):
-    """A peer is no longer considered present."""
+    """A node counts a peer as absent from now on."""
 
     peer: str
     """Id of the peer."""
