@@ -12,6 +12,7 @@ from typing import Final
 
 import torch
 from torch import Tensor
+from torch.nn.parameter import is_lazy
 
 from p2pgan.gan.modules.model import Task
 from p2pgan.gan.modules.state import Entry
@@ -43,7 +44,11 @@ def _copies(task: Task, entries: Sequence[Entry], name: str) -> Iterator[Average
     state = task.state_dict()
     if f"{name}.n_averaged" in state:  # PyTorch's `AveragedModel` wraps its copy
         name += ".module"
-    shapes = {key[len(name) :]: one.shape for key, one in state.items() if is_below(key, [name])}
+    shapes = {
+        key[len(name) :]: one.shape
+        for key, one in state.items()
+        if is_below(key, [name]) and isinstance(one, Tensor) and not is_lazy(one)
+    }
     parts: defaultdict[str, Averages] = defaultdict(dict)
     for place, entry in enumerate(entries):
         for ending, shape in shapes.items():

@@ -183,6 +183,8 @@ class SimulatedWire:
             for callee in callees:
                 self._add(caller, callee)
         self._routes: dict[tuple[str, bytes], Session] = {}
+        self._broken: set[tuple[str, bytes]] = set()
+        """The routes that a fault has ended. A reply to a caller that has hung up is no loss."""
         """The sessions by their callee and route."""
         self._tallies: dict[str, Tallies] = {}
         self._parted: list[frozenset[str]] = []
@@ -216,24 +218,25 @@ class SimulatedWire:
             self._dial(connection, 0.0 if is_new else self._backoff_s())
         return endpoint
 
-    def crash(self, node: str) -> None:
+    def stop(self, node: str, *, has_crashed: bool) -> None:
         """Closes the connections of a node whose process has ended.
 
         Messages that it has already sent still arrive. Nodes connected to it are notified, except
         those behind a network partition, which notice only later.
         """
+        end_route = self._break_route if has_crashed else self._forget_route
         for connection in self._own[node]:
             session = connection.session
             if session is not None:
                 self._close(session.back)
                 self._empty(session.forward)
-                self._forget_route(session)
+                end_route(session)
             self._end(connection)
             connection.outbox = Outbox()
         for connection in self._theirs[node]:
             session = connection.session
             if session is not None:
-                self._forget_route(session)
+                end_route(session)
                 self._close(session.forward)
                 if self._is_parted(connection.caller, node):
                     self._listen(connection)
@@ -435,7 +438,7 @@ class SimulatedWire:
         connection.silence = None
         if connection.session is session:
             self._close(session.forward)
-            self._forget_route(session)
+            self._break_route(session)
             self._down(connection, session)
 
     def _down(self, connection: SimulatedConnection, session: Session) -> None:
@@ -470,6 +473,10 @@ class SimulatedWire:
     def _forget_route(self, session: Session) -> None:
         self._routes.pop((session.callee, session.route), None)
 
+    def _break_route(self, session: Session) -> None:
+        self._forget_route(session)
+        self._broken.add((session.callee, session.route))
+
     # -- messages ----------------------------------------------------------------------------------
 
     def send(self, caller: str, callee: str, message: Message) -> None:
@@ -501,7 +508,8 @@ class SimulatedWire:
         Returns `False`, and drops the reply, if that connection is gone or full.
         """
         session = self._routes.get((callee, route))
-        if session is None:  # the caller has hung up, so no link loses anything
+        if session is None:
+            self.messages_lost += (callee, route) in self._broken
             return False
         if not self._has_room(session.back):
             self._lose(session)

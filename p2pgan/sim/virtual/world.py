@@ -401,7 +401,7 @@ class World:
         member.host = None
         self._running.pop(member.node, None)
         member.deferred.clear()
-        self.network.crash(member.node)
+        self.network.stop(member.node, has_crashed=member.ended is None)
 
     # -- outages -----------------------------------------------------------------------------------
 

@@ -69,7 +69,7 @@ class Party:
 
     def crash(self, node):
         self.up.remove(node)
-        self.network.crash(node)
+        self.network.stop(node, has_crashed=True)
 
     def suspend(self, node):
         self.suspended.add(node)

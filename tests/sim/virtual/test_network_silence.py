@@ -226,7 +226,18 @@ def test_no_node_answers_for_another():
     party.ends["c"].reply(party.route(), LeaveAck(clock=1))
     party.run(0.0)
     assert party.of("a", ev.Answered) == []
-    assert party.network.messages_lost == 1
+    assert party.ends["c"].tallies.take()[0] == {}
+
+
+def test_an_answer_to_a_node_that_has_finished_is_no_loss():
+    party = Party()
+    party.say(1)
+    party.run(0.0)
+    party.network.stop("a", has_crashed=False)
+    party.answer(1)
+    party.run(1.0)
+    assert party.of("a", ev.Answered) == []
+    assert party.network.messages_lost == 0
 
 
 @pytest.mark.parametrize("how", ["the callee", "the network"])
