@@ -1,14 +1,16 @@
 """Takes a generator that copies through random steps, and then tries every way out of its run.
 
-    python -m tools.reliability.leaks 300
+    python -m tools.reliability.leaks 300 [FIRST SEED]
 
 The generator has learned 24 images by heart. A step resumes its run, interrupts it, starts another
-run from it, fine-tunes it or moves the images. No copy of those images may leave.
+run from it, fine-tunes it, moves the images, or trains it in the next edition of a group of two
+daemons. No copy of those images may leave.
 """
 
 import base64
 import contextlib
 import io
+import multiprocessing
 import re
 import shutil
 import signal
@@ -26,12 +28,15 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
+from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.cohort import Cohort
 from p2pgan.results import summary
 
 QUICK = "--set score.scorer=random --set score.times=1 --set score.samples=16"
 ITERATIONS = 2000
+SITES = ("north", "south")
+EDITION_S = 300
 
 
 def command(words: str) -> bool:
@@ -40,6 +45,23 @@ def command(words: str) -> bool:
     if not isinstance(result.exception, P2PGanError | SystemExit | None):
         raise AssertionError(words) from result.exception
     return result.exit_code == 0
+
+
+def together(commands: list[str]) -> bool:
+    """Runs each command in a process of its own, and returns whether all have succeeded."""
+    fork = multiprocessing.get_context("fork")
+    processes = [fork.Process(target=_exit_by, args=[words]) for words in commands]
+    for process in processes:
+        process.start()
+    for process in processes:
+        process.join(EDITION_S)
+        process.kill()
+        assert process.exitcode in (0, 2), commands
+    return not any(process.exitcode for process in processes)
+
+
+def _exit_by(words: str) -> None:
+    sys.exit(0 if command(words) else 2)
 
 
 def write_images(folder: Path, count: int, rng: np.random.Generator) -> None:
@@ -52,7 +74,7 @@ def write_images(folder: Path, count: int, rng: np.random.Generator) -> None:
 def prepare(root: Path) -> None:
     """Trains the run `ended`, and leaves `killed` as it is before it has searched for copies."""
     rng = np.random.default_rng(0)
-    for folder, count in {"few/train": 24, "few/test": 60, "other": 120}.items():
+    for folder, count in {"few/train": 24, "few/test": 60, "other": 120, "third": 120}.items():
         write_images(root / folder, count, rng)
     words = f"train {root / 'few'} --model mlp-digits -i {ITERATIONS} --out {root / 'ended'}"
     conclude = summary.conclude
@@ -71,6 +93,7 @@ class Chain:
     def __init__(self, root: Path, work: Path, seed: int) -> None:
         self.root, self.work, self.rng = root, work, np.random.default_rng(seed)
         self.run, self.iterations, self.steps = work / "0", ITERATIONS, list[str]()
+        self._ports = contextlib.ExitStack()
         self._is_killed = bool(self.rng.random() < 0.25)
         shutil.copytree(root / ("killed" if self._is_killed else "ended"), self.run)
         self.real, self._held_out = (self._pixels(f"few/{part}") for part in ("train", "test"))
@@ -110,15 +133,48 @@ class Chain:
         data = f"--data {self.root / 'other'}" * bool(self.rng.random() < 0.5)
         command(f"personalise {self.run} --iterations 1 {data}")
 
+    def next_edition(self) -> None:
+        """In a later edition, `south` gets new weights only from `north`, over the network."""
+        group = self.work / "group.json"
+        if is_first := not group.exists():
+            settings = f"-i 4 --set model=mlp-digits {QUICK}"
+            assert command(f"overlay new --sites {self._sites_file()} {settings} --out {group}")
+        else:
+            assert command(f"overlay new {group} --out {group}")
+        few = self.root / "few"
+        images = [few if few.exists() and self.rng.random() < 0.5 else self.root / "other"]
+        images.append(self.root / "third")
+        runs = [self.work / f"run-{site}" for site in SITES]
+        starts = [
+            f"node start --overlay {group} --keys {self.work / site} --data {data} --out {run}"
+            for site, data, run in zip(SITES, images, runs, strict=True)
+        ]
+        starts[0] += f" --from {self.run}" * (self.run not in runs)
+        starts[1] += f" --from {self.run}" * is_first
+        if together(starts):
+            self.run, self.iterations = runs[self.rng.integers(len(runs))], 4
+
+    def _sites_file(self) -> Path:
+        held, ports = reserve_ports(len(SITES))
+        for reserved in held:
+            self._ports.enter_context(reserved)
+        with (path := self.work / "sites.txt").open("w") as file:
+            for site, port in zip(SITES, ports, strict=True):
+                words = f"keys new {site} --out {self.work / site} --host 127.0.0.1:{port}"
+                file.write(CliRunner().invoke(app, words).stdout)
+        return path
+
     def move_images(self) -> None:
         here, away = self.root / "few", self.root / "archived"
         here.rename(away) if here.exists() else away.rename(here)
 
     def play(self) -> None:
-        steps = [self.resume, self.interrupt, self.start_from, self.personalise, self.move_images]
-        for number in self.rng.integers(len(steps), size=self.rng.integers(1, 5)):
-            self.steps.append(steps[number].__name__)
-            steps[number]()
+        steps = [self.resume, self.interrupt, self.start_from, self.personalise]
+        steps += [self.move_images, self.next_edition]
+        with self._ports:
+            for number in self.rng.integers(len(steps), size=self.rng.integers(1, 5)):
+                self.steps.append(steps[number].__name__)
+                steps[number]()
 
     def ways_out(self) -> Iterator[tuple[str, Callable[[], np.ndarray]]]:
         """Yields each way with a function that returns the images which leave by it, 0 to 255."""
@@ -185,11 +241,11 @@ def leaks_of(root: Path, seed: int) -> list[str]:
     return [f"{name} after {chain.steps}" for name, share in shares.items() if share > 0.1]
 
 
-def main(chains: int) -> int:
+def main(chains: int, first: int = 0) -> int:
     with tempfile.TemporaryDirectory() as root:
         prepare(Path(root))
         leaking = 0
-        for seed in range(chains):
+        for seed in range(first, first + chains):
             leaking += bool(leaks := leaks_of(Path(root), seed))
             print(seed, *leaks or ["nothing leaves"], sep="; ", flush=True)
     print(f"copies have left after {leaking} of {chains} chains")
@@ -197,4 +253,4 @@ def main(chains: int) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(int(sys.argv[1])))
+    sys.exit(main(*map(int, sys.argv[1:])))
