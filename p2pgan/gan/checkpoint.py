@@ -122,14 +122,14 @@ def save(path: Path, checkpoint: Checkpoint, model: Model) -> None:
     write_atomic(path, encode(checkpoint, model), CheckpointError)
 
 
-def mark(path: Path, findings: tuple[dict[str, Any], ...]) -> None:
-    """Replaces the findings in a checkpoint's header, and leaves all else in the file as it is.
+def mark(path: Path, **changed: object) -> None:
+    """Replaces fields of a checkpoint's header, and leaves all else in the file as it is.
 
     Raises:
         CheckpointError: if writing fails.
     """
     with safetensors.safe_open(path, framework="pt") as file:
-        fields = msgspec.json.decode(file.metadata()[METADATA_KEY]) | {"findings": findings}
+        fields = msgspec.json.decode(file.metadata()[METADATA_KEY]) | changed
     metadata = {METADATA_KEY: msgspec.json.encode(fields).decode()}
     content = safetensors.torch.save(safetensors.torch.load(path.read_bytes()), metadata)
     write_atomic(path, content, CheckpointError)

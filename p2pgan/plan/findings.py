@@ -36,6 +36,8 @@ ITERATIONS_MIN: Final = 200
 
 _TOLD: Final = "has found a leak in it"
 
+_FOUND_BY_SEARCH: Final = Verdict(outcome="leak", check="search")
+
 CHECK_S: Final = 300.0
 """For how long a coordinator waits for its workers' checks."""
 
@@ -64,24 +66,50 @@ def verdicts_on(checkpoint: Path) -> list[Verdict]:
     Raises:
         RecordError: if one cannot be read.
     """
-    header, directory = about_of(checkpoint), _home_of(checkpoint)
-    verdicts, is_run = _in_header(header, checkpoint), directory.run_toml.is_file()
-    checked = of_own_images(directory)
-    if is_run:
-        verdicts += [*release.stored(directory), *earlier.audits(directory, checked)]
-        verdicts += [*_of_last_edition(directory), *earlier.exact_priors(directory)]
-    if not is_run or release.is_private(directory):
-        verdicts += earlier.searches(checkpoint, directory, checked)
-    if header and _is_unsearched(directory, header, verdicts) and checked.images:
-        text = "its run was cut off, or still runs, and so has not searched it for copies"
-        verdicts.append(msgspec.structs.replace(checked, text=text))
-    is_personal = checkpoint.stem == "personal" or not is_run
-    return [one for one in dict.fromkeys(verdicts) if is_personal or not one.is_personal]
+    return RunVerdicts(_home_of(checkpoint)).on(checkpoint)
 
 
 def findings_in(checkpoint: Path) -> list[Verdict]:
     """Returns the findings that stop a checkpoint's generator from leaving."""
-    verdicts = verdicts_on(checkpoint)
+    return _open_in(checkpoint, verdicts_on(checkpoint))
+
+
+class RunVerdicts:
+    """What a run's folder holds for all its checkpoints, which is read once.
+
+    Raises:
+        RecordError: if a verdict cannot be read.
+    """
+
+    def __init__(self, directory: RunDirectory) -> None:
+        self._is_run, checked = directory.run_toml.is_file(), of_own_images(directory)
+        self._verdicts: list[Verdict] = []
+        self._if_unsearched: list[Verdict] = []
+        if not self._is_run:
+            return
+        self._verdicts += [*release.stored(directory), *earlier.audits(directory, checked)]
+        self._verdicts += [*_of_last_edition(directory), *earlier.exact_priors(directory)]
+        if not earlier.has_verdicts(directory):
+            if release.is_private(directory):
+                saved = sorted(directory.path.glob("nodes/*/[!.]*.safetensors"))
+                self._verdicts += earlier.searches(saved, checked)
+        elif checked.images:
+            text = "its run was cut off, or still runs, and so has not searched it for copies"
+            self._if_unsearched = [msgspec.structs.replace(checked, text=text)]
+
+    def on(self, checkpoint: Path) -> list[Verdict]:
+        """Returns the verdicts that bear on one of the run's checkpoints."""
+        header = about_of(checkpoint)
+        verdicts = _in_header(header, checkpoint) + self._verdicts
+        if not self._is_run:
+            verdicts += earlier.searches([checkpoint], _FOUND_BY_SEARCH)
+        if header and header.iterations > max(release.searched_until(verdicts), ITERATIONS_MIN - 1):
+            verdicts += self._if_unsearched
+        is_personal = checkpoint.stem == "personal" or not self._is_run
+        return [one for one in dict.fromkeys(verdicts) if is_personal or not one.is_personal]
+
+
+def _open_in(checkpoint: Path, verdicts: list[Verdict]) -> list[Verdict]:
     if not any(one.outcome == "leak" for one in verdicts):
         return []
     generator = ""
@@ -99,7 +127,7 @@ def _home_of(checkpoint: Path) -> RunDirectory:
 def of_own_images(directory: RunDirectory) -> Verdict:
     """Returns a finding of the search without a text, in the images that have trained here."""
     if not directory.run_toml.is_file():
-        return Verdict(outcome="leak", check="search")
+        return _FOUND_BY_SEARCH
     sites = tuple(sorted(path.parent.name for path in directory.path.glob("nodes/*/split.json")))
     if directory.read_run_toml().get("dataset") != OWN and directory.overlay_json.is_file():
         sites = tuple(
@@ -123,13 +151,6 @@ def _of_last_edition(directory: RunDirectory) -> list[Verdict]:
         if any(one.generator == start for one in verdicts):
             return _inherited(release.open_findings(verdicts, start))
     return []
-
-
-def _is_unsearched(
-    directory: RunDirectory, header: CheckpointHeader, verdicts: list[Verdict]
-) -> bool:
-    searched = max(release.searched_until(verdicts), ITERATIONS_MIN - 1)
-    return header.iterations > searched and earlier.has_verdicts(directory)
 
 
 def _inherited(findings: Iterable[Verdict]) -> list[Verdict]:
@@ -181,7 +202,7 @@ def forget_images(directory: RunDirectory, digests: Collection[str], node: str) 
             release.store(directory, told)
         release.file_of(directory, verdict).unlink()
     for path in (path for path in checkpoints if _in_header(about_of(path), path)):
-        mark(path, ())
+        mark(path, findings=())
 
 
 def dated(verdict: Verdict) -> Verdict:
@@ -195,9 +216,14 @@ def record(directory: RunDirectory, verdict: Verdict) -> None:
         RecordError: if the verdict cannot be stored.
     """
     release.store(directory, dated(verdict))
+    mark_idle(directory)
+
+
+def mark_idle(directory: RunDirectory) -> None:
+    """Writes the findings into the checkpoints of the nodes that do not run."""
     if not is_in_use(directory.path):
         idle = (folder for folder in directory.path.glob("nodes/*/") if not is_in_use(folder))
-        mark_checkpoints(idle)
+        mark_checkpoints(directory, idle)
 
 
 def record_told(directory: RunDirectory, node: str, told: SiteChecked) -> None:
@@ -210,14 +236,16 @@ def record_told(directory: RunDirectory, node: str, told: SiteChecked) -> None:
     release.store(directory, dated(verdict))
 
 
-def mark_checkpoints(folders: Iterable[Path]) -> None:
+def mark_checkpoints(directory: RunDirectory, folders: Iterable[Path]) -> None:
     """Writes each checkpoint's findings into its header, so that a copy of the file has them."""
+    of_run = RunVerdicts(directory)
     for path in (path for folder in folders for path in folder.glob("[!.]*.safetensors")):
         with suppress(CheckpointError):  # the run's folder has them in any case
             header = about_of(path)
-            found = [one for one in findings_in(path) if one.time_s] if header else []
+            known = of_run.on(path) if header else []
+            found = [one for one in _open_in(path, known) if one.time_s]
             if {*found} != {*_in_header(header, path)}:
-                mark(path, _as_fields(found))
+                mark(path, findings=_as_fields(found))
 
 
 def _as_fields(findings: Iterable[Verdict]) -> tuple[dict[str, Any], ...]:

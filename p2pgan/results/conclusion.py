@@ -7,7 +7,6 @@ import math
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from typing import Final, Literal
 
 import msgspec
@@ -19,7 +18,7 @@ from p2pgan import image_product
 from p2pgan.data.datasets import OWN, SITES, Dataset
 from p2pgan.devices import in_float64
 from p2pgan.errors import CheckpointError, RecordError
-from p2pgan.gan.checkpoint import load, save
+from p2pgan.gan.checkpoint import load, mark
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN
 from p2pgan.gan.scoring.quality import CopyCounts
 from p2pgan.gan.scoring.search import Search, in_parts
@@ -256,7 +255,8 @@ def conclude(
         facts.problems += _searched(plan, directory, facts.fingerprints, iterations)
     if isinstance(plan, LoadedPlan) and not facts.is_interrupted:
         facts.problems += ruined(plan, directory, saved)
-    if plan.config.final != "none" and not facts.is_interrupted:
+    do_differ = len({facts.fingerprints[node] for node in saved}) > 1
+    if plan.config.final != "none" and do_differ and not facts.is_interrupted:
         apart = nodes_apart(plan, directory, [node for node in saved if node in ended])
         text, remedy = _CUT if facts.is_cut else ("", "")
         facts.problems += [
@@ -266,8 +266,8 @@ def conclude(
     fields = msgspec.to_builtins(outcome)
     for path in map(directory.checkpoint, saved if isinstance(plan, LoadedPlan) else ()):
         with suppress(CheckpointError):  # on a full disk, the networks stay as they are
-            save(path, replace(load(path, plan.model), outcome=fields), plan.model)
-    findings.mark_checkpoints(directory.checkpoint(node).parent for node in saved)
+            mark(path, outcome=fields)
+    findings.mark_checkpoints(directory, (directory.checkpoint(node).parent for node in saved))
     return outcome
 
 

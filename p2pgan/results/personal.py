@@ -109,7 +109,7 @@ def personalise(
         if data is not None:
             remember(run.directory.path, digest_of(networks.generator), data)
         save(replace(run, kept="personal").file(node), networks, run.model)
-    findings.mark_checkpoints(run.file(node).parent for node in personal)
+    findings.mark_checkpoints(run.directory, (run.file(node).parent for node in personal))
     document = {"scorer": run.config.scorer, "iterations": iterations, "nodes": rows}
     write_text_atomic(run.directory.path / "personal.json", to_json(worded(document)))
     return document

@@ -4,7 +4,7 @@ They kept an audit's verdict beside the checkpoint, and a finding of the last se
 run's outcome. Their `joint-` generators have a prior that tells who was among the patients.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -54,9 +54,9 @@ def audits(directory: RunDirectory, checked: Verdict) -> Iterator[Verdict]:
                 )
 
 
-def searches(checkpoint: Path, directory: RunDirectory, checked: Verdict) -> Iterator[Verdict]:
+def searches(checkpoints: Iterable[Path], checked: Verdict) -> Iterator[Verdict]:
     """Yields what the search at the end of a run has found in any of its nodes' generators."""
-    for path in () if has_verdicts(directory) else _last_checkpoints(checkpoint, directory):
+    for path in checkpoints:
         with suppress(msgspec.ValidationError):  # the run has not ended with that checkpoint
             header = about_of(path)
             for problem in msgspec.convert(header and header.outcome, RunOutcome).problems:
@@ -64,10 +64,6 @@ def searches(checkpoint: Path, directory: RunDirectory, checked: Verdict) -> Ite
                 own = checked if problem.nodes else Verdict(outcome="leak", check="search")
                 if problem.code == "nears_images":
                     yield msgspec.structs.replace(own, text=problem.text)
-
-
-def _last_checkpoints(checkpoint: Path, directory: RunDirectory) -> list[Path]:
-    return sorted({checkpoint, *directory.path.glob("nodes/*/checkpoint.safetensors")})
 
 
 def exact_priors(directory: RunDirectory) -> Iterator[Verdict]:

@@ -93,7 +93,8 @@ def admitted(
         ConfigError: if a finding is open, unless `accept_leak` is set.
         RecordError: if a new finding cannot be stored.
     """
-    known = {node: findings.verdicts_on(run.file(node)) for node in nodes}
+    of_run = findings.RunVerdicts(run.directory)
+    known = {node: of_run.on(run.file(node)) for node in nodes}
     suspicions = [*_open(run, known)]
     if suspicions:
         is_attacked = check == "attacks" or any(one.check == "attacks" for one in suspicions)
@@ -109,6 +110,8 @@ def admitted(
             known[node].append(
                 _kept(run, msgspec.structs.replace(verdict, is_personal=is_personal))
             )
+    if made:
+        findings.mark_idle(run.directory)
     findings.keep(run.directory, left := [*_open(run, known)])
     if left and not accept_leak:
         raise _refusal(run, max(left, key=attrgetter("time_s")))
@@ -164,7 +167,7 @@ def _kept(run: Run, verdict: Verdict) -> Verdict:
     """Stores a verdict. A run that cannot be written may still pass, and is then checked anew."""
     verdict = findings.dated(verdict)
     with suppress(*() if verdict.outcome == "leak" else (RecordError,)):
-        findings.record(run.directory, verdict)
+        release.store(run.directory, verdict)
     return verdict
 
 

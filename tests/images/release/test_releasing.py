@@ -18,6 +18,7 @@ from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.images.audit.copying import CopyCheck
 from p2pgan.images.joint.family import JointFamily
 from p2pgan.images.release.withdrawing import Erasure
+from p2pgan.overlay import files
 from p2pgan.pixels import to_float
 from p2pgan.plan import findings
 from p2pgan.plan.fingerprint import digest_of
@@ -303,3 +304,14 @@ def test_a_withdrawal_erases_the_digest_of_the_images_and_keeps_an_open_finding(
     holding = [one.name for one, content in files_in("run").items() if digest.encode() in content]
     assert holding == ["split.json"]
     assert [one.sites for one in findings.findings_in(path)] == [("0",)]
+
+
+def test_the_end_of_a_run_reads_its_overlay_as_often_for_any_number_of_nodes(monkeypatch):
+    monkeypatch.setattr(files, "read", read := Mock(wraps=files.read))
+    counts = []
+    for nodes in (2, 6):
+        read.reset_mock()
+        done(f"simulate --nodes {nodes} --out of-{nodes} --no-pictures {QUICK}")
+        done(f"sample of-{nodes} --count 6 --out {nodes}.npy")
+        counts.append(read.call_count)
+    assert counts[0] == counts[1] > 0
