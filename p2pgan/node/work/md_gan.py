@@ -11,7 +11,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 import torch
@@ -188,6 +188,14 @@ class GeneratorWork(CoordinatorWork):
         return self._row_1E[0, -size:] if self._parties.config.train.ema else self._row_1E[0, :size]
 
 
+class _Team(NamedTuple):
+    """Simulated workers whose discriminators train as one batch, and are current only there."""
+
+    works: list[CriticWork]
+    critics: Critics
+    rows_NE: Tensor
+
+
 class CriticWork(NodeWork):
     """An MD-GAN worker, which trains a discriminator. Only the training thread may use it."""
 
@@ -204,6 +212,9 @@ class CriticWork(NodeWork):
         self._slot = 0
         self._row_1E = torch.empty(1, 0)
         self._critics: Critics | None = None
+        self._steps = 0
+        """Adam's steps of the discriminator."""
+        self._team: _Team | None = None
         self._liar = parties.plan.liar(place.node)
         self._ledger = ledger_of(parties.plan, place.node, place.checkpoint)
         kept = math.ceil(_CHECKED / batch) if checks_at_the_end(parties.config) else 0
@@ -229,10 +240,10 @@ class CriticWork(NodeWork):
         The Adam optimizer continues from the sender's state if that was sent too, and otherwise
         starts anew.
         """
-        row = self._parties.discriminator_row(arrival.slot)
-        values = numbers(arrival.data).to(row)
+        network, values = self._parties.network(arrival.slot), numbers(arrival.data)
+        row = torch.zeros(1, 3 * network.size, device=self._device)
         row[0, : len(values)] = values
-        without_negative_moments(row[0], self._parties.network(arrival.slot))
+        without_negative_moments(row[0], network)
         self._hold(arrival.slot, row, arrival.number if self._travels else 0)
 
     def criticise(self, arrival: Arrival) -> Criticised:
@@ -244,20 +255,16 @@ class CriticWork(NodeWork):
         assert self._critics is not None, "batches without a discriminator"
         if self._ledger is not None or type(self) is not CriticWork:
             return self
-        return self._slot % len(self._parties.kinds), self._critics.player.steps
+        return self._slot % len(self._parties.kinds), self._steps
 
     def criticise_all(self, orders: Sequence[tuple[CriticWork, Arrival]]) -> list[Criticised]:
         """Plays an iteration of this worker and of others of its `kind`, in one computation."""
         begun_s, parties, works = time.monotonic(), self._parties, [work for work, _ in orders]
-        assert self._critics is not None, "batches without a discriminator"
         if self._ledger is not None:
             self._ledger.spend(1)
         with _computing(parties):
-            critics, real = self._critics, [next(work._real) for work in works]
+            critics, real = self._critics_with(works), [next(work._real) for work in works]
             if works[1:]:
-                rows_NE = torch.cat([work._row_1E for work in works])
-                critics = parties.critics(parties.network(self._slot), rows_NE)
-                critics.player.steps = self._critics.player.steps
                 images, labels = [one.images for one in real], [one.labels_NB for one in real]
                 real = [Batch(torch.cat(images), torch.cat(labels))]
             learnt, judged = self._payloads.batches([one.data for _, one in orders], self._device)
@@ -268,15 +275,37 @@ class CriticWork(NodeWork):
                 critics, real[0], learnt, judged, points, logits=parties.judge_together
             )
             losses = mean_losses(parties.game, done.steps, [done.judged])
-            if works[1:]:
-                critics.player.store()
-                for work, row_E in zip(works, rows_NE, strict=True):
-                    assert work._critics is not None
-                    work._row_1E[0] = row_E
-                    work._critics.player.steps = critics.player.steps
+            steps = critics.player.steps
+            for work in works:
+                work._steps = steps
             feedback = [*map(CriticWork._feedback, works, done.opinions, strict=True)]
         each = zip(feedback, losses.g.tolist(), losses.d.tolist(), strict=True)
         return [Criticised(*one, time.monotonic() - begun_s) for one in each]
+
+    def _critics_with(self, works: list[CriticWork]) -> Critics:
+        """Returns the discriminators of `works`, which stay together while the same ones play."""
+        if self._team is not None and self._team.works == works:
+            return self._team.critics
+        for work in works:
+            work._leave_team()
+        assert self._critics is not None, "batches without a discriminator"
+        critics = self._critics
+        if works[1:]:
+            rows_NE = torch.cat([work._row_1E for work in works])
+            critics = self._parties.critics(self._parties.network(self._slot), rows_NE)
+            team = _Team(works, critics, rows_NE)
+            for work in works:
+                work._team = team
+        critics.player.steps = self._steps
+        return critics
+
+    def _leave_team(self) -> None:
+        """Gives each worker of the team its own discriminator back."""
+        if (team := self._team) is not None:
+            with torch.inference_mode():
+                team.critics.player.store()
+                for work, row_E in zip(team.works, team.rows_NE, strict=True):
+                    work._row_1E[0], work._team = row_E, None
 
     def _feedback(self, opinion: Opinion) -> bytes:
         self._iterations += 1
@@ -288,11 +317,12 @@ class CriticWork(NodeWork):
         Adam's moments are included if `md.moments` is "travel".
         """
         assert self._critics is not None, "no discriminator to send"
+        self._leave_team()
         size = self._parties.network(self._slot).size
         sent = words(self._said("D", self._row_1E[0, :size]))
         if self._travels:
             sent += words(self._row_1E[0, size:])
-        return sent, self._critics.player.steps
+        return sent, self._steps
 
     def _said(self, net: Net, truth: torch.Tensor) -> torch.Tensor:
         """Returns the tensor `truth` for sending, or a forgery of it if this worker is an attacker.
@@ -312,6 +342,7 @@ class CriticWork(NodeWork):
             for path in (self._place.checkpoint, previous_of(self._place.checkpoint)):
                 path.unlink(missing_ok=True)
             return None
+        self._leave_team()
         size = self._parties.network(self._slot).size
         checkpoint = Checkpoint(
             vectors={"D": self._row_1E[0, :size]},
@@ -322,7 +353,8 @@ class CriticWork(NodeWork):
         return self._place.save(checkpoint, self._parties.model(self._slot))
 
     def _hold(self, slot: int, row_1E: torch.Tensor, steps: int) -> None:
-        self._slot, self._row_1E = slot, row_1E
+        self._leave_team()
+        self._slot, self._row_1E, self._steps = slot, row_1E, steps
         self._critics = self._parties.critics(self._parties.network(slot), row_1E)
         self._critics.player.steps = steps
 
@@ -394,6 +426,8 @@ class JointCriticWork(CriticWork):
         with products_in(self._parties.config.engine.precision):
             feedback, loss_d, loss_g = self._worker.criticise(self._judge, arrival.data, self._liar)
         self._remember(self._worker.last_images)
+        assert self._critics is not None
+        self._steps = self._critics.player.steps
         self._iterations += 1
         return Criticised(feedback, loss_g, loss_d, time.monotonic() - begun_s)
 

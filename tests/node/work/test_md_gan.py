@@ -8,6 +8,7 @@ import pytest
 import torch
 from torch.nn.functional import softplus
 
+from p2pgan.compression.formats import numbers
 from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, ScoreConfig, TrainConfig
@@ -283,3 +284,26 @@ def test_a_discriminator_more_is_asked_as_the_others(tmp_path):
     before = team.weights
     team.iterate(range(4))
     assert team.weights != before
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_workers_in_changing_batches_compute_what_they_compute_alone(tmp_path, seed):
+    """Between iterations, discriminators are saved and passed on."""
+    rng, parties = np.random.default_rng(seed), parties_of(tmp_path)
+    batched, alone = Team(parties, tmp_path / "batched"), Team(parties, tmp_path / "alone")
+    for _ in range(12):
+        payloads = [*map(arrival, alone.generator.generate(range(3)), range(3))]
+        expected = [*map(CriticWork.criticise, alone.critics, payloads)]
+        orders, found = [*zip(batched.critics, payloads, strict=True)], []
+        for part in filter(None, (orders[: (cut := rng.choice([0, 0, 1, 2]))], orders[cut:])):
+            found += part[0][0].criticise_all(part)
+        for ours, theirs in zip(found, expected, strict=True):
+            torch.testing.assert_close(numbers(ours.feedback), numbers(theirs.feedback))
+        slot, action = int(rng.integers(3)), rng.choice(["save", "move", "none"])
+        if action == "save":
+            paths = [team.critics[slot].save(SEALED) for team in (batched, alone)]
+            torch.testing.assert_close(*(load(path, None).vectors["D"] for path in paths))
+        elif action == "move":
+            for team in (batched, alone):
+                data, steps = team.critics[slot].pack()
+                team.critics[slot - 1].take(arrival(data, (slot - 1) % 3, steps))
