@@ -1,6 +1,6 @@
 """Does each site of a real group tell what has happened to all three?
 
-    python -m tools.reliability.group_views --count 40 --namespaces --browser
+    python -m tools.reliability.group_views --count 40 --jobs 4 --namespaces --browser
 
 Three daemons train by a group file, and `east` only dials out. Each seed plans a blow: a kill with
 a resume, a pause, a sleep, or a cut. Then each site's own folder is compared with the plan. Cuts
@@ -8,24 +8,31 @@ need `--namespaces`, and so root and iproute2. `--browser` keeps a dashboard ope
 """
 
 import argparse
+import gc
+import math
 import os
 import random
-import shlex
+import runpy
 import shutil
 import signal
 import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
+import traceback
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
+from multiprocessing.process import BaseProcess
 from pathlib import Path
 
 from p2pgan.daemon import control
+from p2pgan.daemon.loop import Trainer
+from p2pgan.daemon.up.forks import listen, warm_up
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.traffic import measure
 from p2pgan.views.report.page import report
 from p2pgan.views.summary import RunState
 
@@ -35,15 +42,29 @@ BLOWS = {"pause": "paused", "kill": "dead", "sleep": "asleep", "cut": ""}
 
 WITHIN_S = 10.0
 
-SLOWED = """
-import sys, time
-from p2pgan.daemon.loop import Trainer
-train = Trainer._train
-Trainer._train = lambda *given: (time.sleep(0.5), train(*given))[1]
-from p2pgan.__main__ import main
-sys.exit(main())
-"""
-"""The command with rounds of half a second, so that a long run leaves the processor idle."""
+_FORKING = threading.Lock()
+
+SETTINGS = "--set dataset=digits --set exchange_every=1 --set score.times=1 --set score.samples=32"
+ROUND_S = 1.0
+"""A round is one iteration and a rest of this length, so that a run leaves the processor idle."""
+
+
+def _command(words: list[str], folder: Path, said: Path, space: str) -> None:
+    """Runs `p2pgan` in a fork of the server that has imported PyTorch."""
+    gc.freeze()
+    listen()
+    if space:
+        with Path("/run/netns", space).open() as network:
+            os.setns(network, os.CLONE_NEWNET)
+    os.chdir(folder)
+    os.environ["XDG_STATE_HOME"] = str(folder / "state")
+    with said.open("ab") as file:
+        os.dup2(file.fileno(), 1)
+        os.dup2(file.fileno(), 2)
+    train = Trainer._train
+    Trainer._train = lambda *given: (time.sleep(ROUND_S), train(*given))[1]
+    sys.argv = ["p2pgan", *words]
+    runpy.run_module("p2pgan", run_name="__main__")
 
 
 def ip(words: str) -> None:
@@ -55,7 +76,7 @@ def until(is_done: Callable[[], object], what: str) -> None:
     while not is_done():
         if time.monotonic() > limit_s:
             raise TimeoutError(what)
-        time.sleep(0.5)
+        time.sleep(2)
 
 
 class Group:
@@ -65,18 +86,17 @@ class Group:
         self, stack: ExitStack, folder: Path, minutes: float, *, has_namespaces: bool
     ) -> None:
         self._stack, self.folder = stack, folder
-        self._space = f"p2pgan{os.getpid()}" if has_namespaces else ""
+        self._space = f"p2pgan{os.getpid()}-{folder.name}" if has_namespaces else ""
         hosts = self._network() if has_namespaces else [f"127.0.0.1:{_free_port()}" for _ in SITES]
         places = [f"--host {hosts[0]}", f"--host {hosts[1]}", "--dials-out"]
-        said = [
-            self.run(f"keys new {site} --out keys-{site} {place}")
-            for site, place in zip(SITES, places, strict=True)
-        ]
-        lines = [line for text in said for line in text.splitlines() if " public-" in line]
+        for site, place in zip(SITES, places, strict=True):
+            self._fork(f"keys new {site} --out keys-{site} {place}", "keys").join()
+        said = (folder / "keys.txt").read_text()
+        lines = [line for line in said.splitlines() if " public-" in line]
         (folder / "sites.txt").write_text("\n".join(lines))
-        quick = "--set dataset=digits --set score.times=1 --set score.samples=32"
-        self.run(f"overlay new --sites sites.txt --minutes {minutes} {quick} --out group.json")
-        self.nodes: dict[str, subprocess.Popen[bytes]] = {}
+        words = f"overlay new --sites sites.txt --minutes {minutes} {SETTINGS} --out group.json"
+        self._fork(words, "overlay").join()
+        self.nodes: dict[str, BaseProcess] = {}
 
     def _network(self) -> list[str]:
         switch = f"{self._space}-switch"
@@ -96,25 +116,17 @@ class Group:
     def plug(self, site: str, *, is_in: bool) -> None:
         ip(f"-n {self._space}-switch link set {site} {'master bridge0' if is_in else 'nomaster'}")
 
-    def run(self, words: str) -> str:
-        command = [sys.executable, "-m", "p2pgan", *shlex.split(words)]
-        return subprocess.check_output(
-            command, cwd=self.folder, text=True, stderr=subprocess.STDOUT
-        )
+    def _fork(self, words: str, name: str, space: str = "") -> BaseProcess:
+        given = words.split(), self.folder, self.folder / f"{name}.txt", space
+        with _FORKING:
+            process = warm_up().Process(target=_command, args=given)
+            process.start()
+        self._stack.callback(lambda: (process.kill(), process.join()))
+        return process
 
-    def start(self, site: str, more: str = "") -> subprocess.Popen[bytes]:
-        inside = ["ip", "netns", "exec", f"{self._space}-{site}"] if self._space else []
+    def start(self, site: str, more: str = "") -> BaseProcess:
         words = f"node start --overlay group.json --keys keys-{site} --out {site} {more}"
-        said = self._stack.enter_context((self.folder / f"{site}.txt").open("ab"))
-        node = subprocess.Popen(
-            [*inside, sys.executable, "-c", SLOWED, *words.split()],
-            cwd=self.folder,
-            env=os.environ | {"XDG_STATE_HOME": str(self.folder / "state")},
-            stdout=said,
-            stderr=said,
-        )
-        self._stack.callback(lambda: (node.kill(), node.wait()))
-        return node
+        return self._fork(words, site, self._space and f"{self._space}-{site}")
 
     def state(self, site: str) -> RunState:
         return RunState.read(RunDirectory(self.folder / site))
@@ -129,8 +141,8 @@ class Group:
         begin, end = {
             "kill": (node.kill, lambda: self.nodes.update({site: self.start(site, "--resume")})),
             "sleep": (
-                lambda: node.send_signal(signal.SIGSTOP),
-                lambda: node.send_signal(signal.SIGCONT),
+                lambda: os.kill(node.pid, signal.SIGSTOP),
+                lambda: os.kill(node.pid, signal.SIGCONT),
             ),
             "cut": (lambda: self.plug(site, is_in=False), lambda: self.plug(site, is_in=True)),
             "pause": (
@@ -196,7 +208,7 @@ def false_words(
     cuts = [span for one in summary.diagnosis.findings for span in one.spans]
     spans = state.presence.spans(victim, BLOWS[blow]) if BLOWS[blow] else cuts
     off_s = [abs(told - real) for told, real in zip(spans[0], due, strict=True)] if spans else []
-    print(f"  `{site}` places it within {max(off_s, default=float('inf')):.1f} s")
+    figures = f"`{site}` places `{victim}`'s {blow} within {max(off_s, default=math.inf):.1f} s"
     if len(spans) != 1 or max(off_s) > WITHIN_S or (cuts and blow != "cut"):
         yield f"the {blow} from {due[0]:.0f} to {due[1]:.0f} s is told as {spans}, with cuts {cuts}"
     for one in {*SITES} - {victim}:
@@ -205,10 +217,10 @@ def false_words(
     yield from (
         str(one) for one in summary.advice if "firewall" in one.remedy or "link" in one.kind
     )
-    kinds = measure(state.log).kinds
-    if (
-        share := (kinds["account"].bytes or 0) / sum(one.bytes or 0 for one in kinds.values())
-    ) > 0.01:
+    kinds = state.kinds()
+    share = (kinds["account"].bytes or 0) / sum(one.bytes or 0 for one in kinds.values())
+    print(f"seed {group.folder.name}: {figures}; accounts are {share:.3%}", flush=True)
+    if share > 0.01:
         yield f"accounts are {share:.1%} of the traffic"
     if blow == "cut":
         page = report(state.log, datetime.now(UTC), {})
@@ -223,9 +235,8 @@ def _restart_s(state: RunState, site: str) -> float:
 def mistakes(seed: int, folder: Path, *, has_namespaces: bool, has_browser: bool) -> list[str]:
     rng, found = random.Random(seed), []
     blow, victim = [*BLOWS][seed % (3 + has_namespaces)], rng.choice(SITES)
-    print(f"seed {seed}: {blow} of `{victim}`", flush=True)
     with ExitStack() as stack:
-        group = Group(stack, folder, 3 if blow == "kill" else 1.5, has_namespaces=has_namespaces)
+        group = Group(stack, folder, 2 if blow == "kill" else 1.5, has_namespaces=has_namespaces)
         strip = stack.enter_context(watching(folder / victim)) if has_browser else None
         group.nodes = {site: group.start(site) for site in SITES}
         until(lambda: all(map(group.has_trained, SITES)), "the sites do not train")
@@ -239,7 +250,7 @@ def mistakes(seed: int, folder: Path, *, has_namespaces: bool, has_browser: bool
                 found.append(f"during the {blow}, the page says: {shown!r}")
         span = began_s, time.time()
         for node in group.nodes.values():
-            node.wait(600)
+            node.join(600)
         if strip:
             time.sleep(3)
             if "finished" not in (shown := strip()).lower() or "Error" in shown:
@@ -256,16 +267,24 @@ def main() -> int:
     parser.add_argument("--namespaces", action="store_true")
     parser.add_argument("--browser", action="store_true")
     parser.add_argument("--keep", type=Path, help="where the runs stay (default: nowhere)")
-    options, wrong = parser.parse_args(), 0
-    for seed in range(options.seed, options.seed + options.count):
+    parser.add_argument("--jobs", type=int, default=1, help="the runs at a time")
+    options = parser.parse_args()
+
+    def is_wrong(seed: int) -> bool:
         with tempfile.TemporaryDirectory() as temporary:
             folder = (options.keep or Path(temporary)).absolute() / str(seed)
             folder.mkdir(parents=True)
-            found = mistakes(
-                seed, folder, has_namespaces=options.namespaces, has_browser=options.browser
-            )
-        wrong += bool(found)
-        print("".join(f"  wrong: {text}\n" for text in found), end="", flush=True)
+            try:
+                found = mistakes(
+                    seed, folder, has_namespaces=options.namespaces, has_browser=options.browser
+                )
+            except Exception:  # noqa: BLE001 -- the other runs go on
+                found = [traceback.format_exc()]
+        print(f"seed {seed}:", "\n  wrong: ".join(["done", *found]), flush=True)
+        return bool(found)
+
+    with ThreadPoolExecutor(options.jobs) as pool:
+        wrong = sum(pool.map(is_wrong, range(options.seed, options.seed + options.count)))
     print(f"{options.count - wrong} of {options.count} runs without a false word")
     return int(wrong > 0)
 

@@ -26,7 +26,7 @@ from p2pgan.plan.start import begin, first_record
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.phases import Phase
 from p2pgan.record.rundir import RunDirectory, skimmed
-from p2pgan.record.schema import UNRECORDED, Record
+from p2pgan.record.schema import UNRECORDED, Agreed, Averaged, Record
 from p2pgan.sim.output import open_log
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.run import VirtualRun, physics_of, prepared, whole_overlay
@@ -49,8 +49,6 @@ PERIOD, ROUNDS, RUN_S = 2, 12, 120.0
 NOTICE_S = 30.0
 """How long a loss may take to be noticed, or a connection to return."""
 
-RUNNING = {"up", "waiting", "suspect", "degraded"}
-
 
 @dataclass
 class Moment:
@@ -68,10 +66,18 @@ class Truth:
     sent: Counter[tuple[str, str]] = field(default_factory=Counter)
     left: set[str] = field(default_factory=set)
     """The nodes that have ever taken their leave."""
+    holders: set[str] = field(default_factory=set)
+    """The nodes that have taken the last step."""
     made: defaultdict[str, int] = field(default_factory=lambda: defaultdict(int))
 
     def hit(self, node: str, *kinds: str) -> list[Outage]:
         return [one for one in self.outages if node in one.nodes and one.kind in kinds]
+
+    def words_for_up(self, node: str, at_s: float) -> set[str]:
+        """Returns what a running node may be called. After a fault, it may be out of reach."""
+        has_fault = any(one.from_s <= at_s and one.kind != "full_disk" for one in self.outages)
+        hangs = self.hit(node, "pause")  # which is how a simulated pause feels from within
+        return {"up", "waiting", *["suspect"] * has_fault, *["degraded"] * bool(hangs)}
 
 
 def state_of(member: VirtualNode) -> str:
@@ -132,6 +138,8 @@ def play(seed: int, folder: Path) -> tuple[RunDirectory, Truth]:
         for order in step.instructions:
             if isinstance(order, do.SendVector) and order.purpose not in UNRECORDED:
                 truth.sent[step.node, order.peer] += 1
+            elif isinstance(order, do.Record) and isinstance(order.body, Averaged | Agreed):
+                truth.holders.add(step.node)
 
     def look(at_s: float) -> None:
         states = {node: state_of(member) for node, member in world.members.items()}
@@ -151,23 +159,27 @@ def play(seed: int, folder: Path) -> tuple[RunDirectory, Truth]:
     return directory, truth
 
 
+def is_true_of_unborn(told: str, node: str, truth: Truth) -> bool:
+    return told in ("unknown", "suspect") or (told == "dead" and bool(truth.hit(node, "crash")))
+
+
 def false_states(
     state: RunState, moment: Moment, truth: Truth, *, has_notes: bool
 ) -> Iterator[str]:
     for node, real in moment.states.items():
-        told = state.presence.state(node)
+        told, running = state.presence.state(node), truth.words_for_up(node, moment.at_s)
         if node not in state.presence.logged and not has_notes:
-            # Its peers know only that it is out of reach, or has left.
-            is_true = told in ("unknown", "suspect") or (
-                told in ("stopped", "finished") and (node in truth.left or told == "finished")
+            # Its peers know only that it is out of reach, has left, or holds the result.
+            is_true = (
+                told in {"unknown", *running} - {"up", "waiting"}
+                or (told == "stopped" and node in truth.left)
+                or (told == "finished" and (real == told or node in truth.holders))
             )
         elif real == "unborn":
-            is_true = told in ("unknown", "suspect") or (
-                told == "dead" and truth.hit(node, "crash")
-            )
+            is_true = is_true_of_unborn(told, node, truth)
         elif real == "up" or (real not in ("finished", "stopped") and not has_notes):
             # Without the simulator's notes, a death or a sleep shows only afterwards.
-            is_true = told in RUNNING or told == real
+            is_true = told in running or told == real
         else:
             is_true = told == real
         if not is_true:
@@ -180,25 +192,27 @@ def false_traffic(state: RunState, moment: Moment) -> Iterator[str]:
         yield f"at {moment.at_s:.0f} s, {moment.sent} was sent, but the state has {told}"
 
 
-def false_advice(finding: Finding, truth: Truth, *, is_whole: bool) -> Iterator[str]:
+def false_advice(finding: Finding, truth: Truth) -> Iterator[str]:
     kinds = {one.kind for one in truth.outages} - {"full_disk"}
     causes = {"died": ["crash"], "was asleep": ["freeze", "absence"], "was paused": ["pause"]}
     for words, due in causes.items():
         if f" {words}" in finding.what and not all(truth.hit(n, *due) for n in finding.nodes):
             yield f"not so: {finding.what}"
-    if finding.kind == "absent_node" and is_whole and "out of reach" not in finding.what:
-        is_left_alone = truth.hit(COORDINATOR, *OF_NODES) or kinds & {*OF_LINKS}
-        if not (is_left_alone or all(truth.hit(node, *OF_NODES) for node in finding.nodes)):
-            yield f"was there: {finding.what}"
+    if finding.kind == "absent_node" and "out of reach" not in finding.what:
+        ends = truth.moments[-1].states
+        for node in finding.nodes:
+            has_given_up = ends[node] == "stopped" and "stopped early" in finding.what
+            if not (has_given_up or truth.hit(node, *OF_NODES)):
+                yield f"was there: {finding.what}"
     if not kinds and finding.kind != "discarded":  # busy partners may refuse many vectors
         yield f"nothing has happened: {finding.what}"
     blames_links = (
         finding.kind in ("dead_link", "one_way_link", "lossy_link")
         or "add a link" in finding.remedy
     )
-    if is_whole and blames_links and not kinds & {*OF_LINKS}:
+    if blames_links and not kinds & {*OF_LINKS}:
         yield f"the links are sound: {finding}"
-    for from_s, to_s in finding.spans if is_whole else ():
+    for from_s, to_s in finding.spans:
         cuts = [one for one in truth.outages if one.kind in OF_LINKS]
         if not any(one.from_s < to_s and from_s < one.to_s for one in cuts):
             yield f"no such cut: {finding.what}"
@@ -215,7 +229,8 @@ def false_ending(state: RunState, truth: Truth, *, has_notes: bool) -> Iterator[
     for node in summary.nodes:
         real = end.states[node.node]
         is_unsure = not has_notes and real == "dead" and node.state == "unknown"
-        if node.state != real and real != "unborn" and not is_unsure:
+        is_unborn = real == "unborn" and is_true_of_unborn(node.state, node.node, truth)
+        if node.state != real and not (is_unborn or is_unsure):
             yield f"`{node.node}` ends {real}, but is called {node.state}"
     for moment in truth.moments[:-1]:
         if (
@@ -260,7 +275,10 @@ def false_views(directory: RunDirectory, truth: Truth) -> Iterator[str]:
         if moment.at_s < shown["end_s"]:
             for node, told in zip(shown["nodes"]["ids"], shown["nodes"]["status"], strict=True):
                 real = moment.states[node]
-                if real != "unborn" and told != real and not (real == "up" and told in RUNNING):
+                is_true = told in (
+                    truth.words_for_up(node, moment.at_s) if real == "up" else {real}
+                )
+                if not (is_true or (real == "unborn" and is_true_of_unborn(told, node, truth))):
                     yield f"at {moment.at_s:.0f} s, the page calls `{node}` {told}, and not {real}"
             if shown["totals"]["sent"] != moment.sent.total():
                 yield f"at {moment.at_s:.0f} s, the page has another count of vectors"
@@ -291,7 +309,7 @@ def mistakes(seed: int, folder: Path) -> list[str]:
         state.settle(math.inf)
         texts += false_ending(state, truth, has_notes=has_notes) if is_whole else ()
         for finding in state.diagnosis().findings:
-            texts += false_advice(finding, truth, is_whole=is_whole)
+            texts += false_advice(finding, truth)
         found += [f"{name}: {text}" for text in texts]
     faults = [f"{o.kind} {sorted(o.nodes)} {o.from_s:.0f}-{o.to_s:.0f}" for o in truth.outages]
     return [f"{ALGORITHMS[seed % len(ALGORITHMS)]} with {faults}", *found] if found else []
