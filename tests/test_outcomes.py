@@ -18,7 +18,7 @@ from p2pgan.record.problems import outcome_lines, told_once
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import PeerRefused, RunOutcome
 from p2pgan.sim.virtual.faults import Outage
-from p2pgan.views.stored_outcome import outcome_of
+from p2pgan.views.summary import outcome_of
 from tests.daemon.logs import bodies
 from tests.daemon.struck import FL_GAN, Group, command, options
 from tests.sites import write_sites

@@ -57,8 +57,7 @@ from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 from p2pgan.views.exports import rows
 from p2pgan.views.site_names import site_names
-from p2pgan.views.stored_outcome import outcome_of
-from p2pgan.views.summary import summarise
+from p2pgan.views.summary import outcome_of, summarise
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

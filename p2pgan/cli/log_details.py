@@ -17,7 +17,9 @@ from p2pgan.types import Net
 
 if TYPE_CHECKING:
     from p2pgan.record.rundir import Log
-    from p2pgan.record.traffic import MeasuredTraffic, Prediction
+    from p2pgan.record.traffic import Prediction
+    from p2pgan.request.traffic_formulas import RunExtent
+    from p2pgan.views.summary import RunState
 
 Run = Annotated[Path, run_argument("A run directory, its zip or tar, or a single log.")]
 
@@ -91,41 +93,54 @@ def traffic(run: Run, as_json: JsonOption = False) -> None:
 
     Example: p2pgan logs traffic runs/demo
     """
-    from p2pgan.record.traffic import compared, measure
+    from p2pgan.record.traffic import compared
+    from p2pgan.views.summary import RunState
     from p2pgan.views.terminal.tables import traffic_text
 
-    measured = measure(opened(run, is_raw=as_json))
+    state = RunState.read(opened(run, is_raw=as_json))
     try:
-        predicted, each = _predicted(measured, str(run))
+        predicted, each = _predicted(state, str(run))
     except P2PGanError:  # as for stand-ins of networks, or a model whose code is not at hand
         predicted, each = {}, {}
-    rows = compared(measured.kinds, predicted)
+    rows = compared(state.kinds(), predicted)
     if as_json:
         kinds = {row.kind: row.to_dict() for row in rows}
-        print_json({"kinds": kinds, "communication": each, "cut_off": sorted(measured.cut_off)})
+        print_json({"kinds": kinds, "communication": each, "cut_off": cut_off(state)})
     else:
-        typer.echo(traffic_text(rows, each, measured.cut_off))
+        typer.echo(traffic_text(rows, each, cut_off(state)))
 
 
-def _predicted(
-    measured: MeasuredTraffic, at: str
-) -> tuple[Mapping[str, Prediction], dict[str, Any]]:
+def cut_off(state: RunState) -> list[str]:
+    """Returns the nodes whose counts are incomplete, because they were killed and restarted."""
+    return sorted(state.messages.nodes.intersection(+state.presence.deaths))
+
+
+def extent_of(state: RunState) -> RunExtent:
+    """Returns how far a run has come, from which its traffic is predicted."""
+    from p2pgan.request.traffic_formulas import RunExtent
+    from p2pgan.views.summary import progress_of
+
+    nodes = [node for node in state.nodes() if node.source == "log"]
+    return RunExtent(
+        iterations=progress_of(nodes)[1],
+        rounds={node.node: node.rounds for node in nodes if node.rounds or node.stopped},
+        is_networked=bool(state.messages.header_bytes),
+    )
+
+
+def _predicted(state: RunState, at: str) -> tuple[Mapping[str, Prediction], dict[str, Any]]:
     """Returns the traffic that a run's settings predict: by kind, and of one communication."""
     from msgspec.structs import replace
 
     from p2pgan.config.toml import RUN_TABLE, config_from
-    from p2pgan.request.traffic_formulas import RunExtent, communication, predict
+    from p2pgan.request.traffic_formulas import communication, predict
 
-    tables = {key: value for key, value in measured.config.items() if key != RUN_TABLE}
+    tables = {key: value for key, value in state.history.settings.items() if key != RUN_TABLE}
     config = config_from(tables, at=at)
-    extent = RunExtent(
-        iterations=measured.iterations,
-        rounds=measured.rounds,
-        is_networked=measured.is_networked,
-    )
+    extent = extent_of(state)
     rounds = extent.most_rounds if config.minutes else None
     if config.minutes:  # its length is known only from the log
-        config = replace(config, minutes=None, iterations=max(1, measured.iterations))
+        config = replace(config, minutes=None, iterations=max(1, extent.iterations))
     return predict(config, extent), communication(config, rounds).to_dict()
 
 
@@ -145,11 +160,13 @@ def mixing(
     Example: p2pgan logs mixing runs/demo --rounds 1:10
     """
     from p2pgan.types import NETS
+    from p2pgan.views.summary import RunState
     from p2pgan.views.vectors.exchanges import rounds_of
     from p2pgan.views.vectors.mixing import TRAINING, mixing_of, mixing_text
 
     window = TRAINING if rounds is None else rounds_of(rounds)
-    groups = mixing_of(opened(run, is_raw=as_json), window, NETS if nets is None else (nets,))
+    state = RunState.read(opened(run, is_raw=as_json))
+    groups = mixing_of(state, window, NETS if nets is None else (nets,))
     if as_json:
         print_json([group.to_dict() for group in groups])
     else:
@@ -163,13 +180,10 @@ def discriminators(run: Run, as_json: JsonOption = False) -> None:
 
     Example: p2pgan logs discriminators runs/demo
     """
-    from p2pgan.record.rundir import records_of
-    from p2pgan.record.scores import Recognitions
+    from p2pgan.views.summary import RunState
     from p2pgan.views.terminal.tables import recognition_text
 
-    recognitions = Recognitions()
-    for record in records_of(opened(run, is_raw=as_json)):
-        recognitions.add(record)
+    recognitions = RunState.read(opened(run, is_raw=as_json)).recognitions
     if as_json:
         print_json({"looks": recognitions.looks})
     else:

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -15,9 +15,6 @@ from p2pgan.cli.log_details import Run, opened
 from p2pgan.cli.options import JsonOption, record_kinds
 from p2pgan.cli.runs import RunAndId, latest_run, run_argument
 from p2pgan.cli.terminal import RecordPrinter, print_json, print_text, say
-
-if TYPE_CHECKING:
-    pass
 
 
 def summary(

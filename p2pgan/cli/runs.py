@@ -73,7 +73,7 @@ def _row(run: RunDirectory) -> _RunRow:
     If the run's files cannot be read, the row has the state `damaged`.
     """
     from p2pgan.stored.summaries import outcome_in
-    from p2pgan.views.stored_outcome import outcome_of
+    from p2pgan.views.summary import outcome_of
 
     path = str(run)
     written = datetime.fromtimestamp(int(_written_s(run)), UTC).astimezone()
@@ -103,13 +103,13 @@ def _has_only_logs(run: RunDirectory) -> bool:
 
 def _logged_facts(run: RunDirectory) -> dict[str, Any]:
     """Returns the state, progress and score of daemons, as `logs summary` finds them."""
-    from p2pgan.views.stored_outcome import outcome_of
-    from p2pgan.views.summary import read_summary
+    from p2pgan.views.summary import RunState
 
-    summary, history = read_summary(run)
+    state = RunState.read(run)
+    summary = state.summary()
     verdict = summary.verdict
     is_live = verdict.standing == "running"
-    outcome = None if is_live else outcome_of(run, history)
+    outcome = None if is_live else state.outcome()
     score = metrics_of(summary.scorer)["fid"].title.lower()
     return {
         **(_outcome_facts(outcome) if outcome else {"state": "running" if is_live else "killed"}),

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from p2pgan.comparison.read import FinalRecord, GridResults, Group, fits
 from p2pgan.config.scorers import worded
 from p2pgan.record.rundir import Log
-from p2pgan.record.schema import UNRECORDED, Record, RunStarted, Scores, Traffic, VectorSent
+from p2pgan.record.schema import UNRECORDED, Record, Scores, Traffic, VectorSent
 from p2pgan.record.scores import Classes, ScorePoint, recognition_statistics
 from p2pgan.types import COORDINATOR
 from p2pgan.views.summary import ConsensusPoint, RunState
@@ -84,7 +84,6 @@ class _Payload:
         self._by_round, self._by_time = Counter[int](), Counter[float]()
         self._rounds: dict[float, int] = {}
         """The round of each of a coordinator's scores, by its time."""
-        self._is_virtual = False
 
     def add(self, record: Record) -> None:
         match body := record.body:
@@ -95,12 +94,10 @@ class _Payload:
                 self._count(body.round, record.time_s, sum(sizes))
             case Scores() if record.node == COORDINATOR:
                 self._rounds[record.time_s] = body.round
-            case RunStarted():
-                self._is_virtual = body.time == "virtual"
 
     def _count(self, round_: int, time_s: float, size_bytes: int) -> None:
         self._by_round[round_] += size_bytes
-        self._by_time[time_s if self._is_virtual else 0.0] += size_bytes
+        self._by_time[time_s] += size_bytes
 
     def in_rounds(self, last: int) -> int:
         return sum(size for round_, size in self._by_round.items() if round_ <= last)
@@ -124,7 +121,7 @@ def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> RunCurve
         RecordError: if the log cannot be read.
     """
     state = RunState.read(log, payload := _Payload())
-    points = [*(_in_virtual_time if state.history.is_virtual else _in_rounds)(state, payload)]
+    points = [*(_in_virtual_time if state.clock.is_virtual else _in_rounds)(state, payload)]
     last = state.quality if judged == "quality" else state.history.counted()
     faults = (one for one in state.troubles.outages if one.fault != "attack")
     return RunCurve(
@@ -164,7 +161,7 @@ def _in_virtual_time(state: RunState, payload: _Payload) -> Iterator[Point]:
 
 def scorings(state: RunState, *, is_over: bool = True) -> Iterator[Point]:
     """Yields the points of a run's score curve, numbered alike for all seeds, without bytes."""
-    curves, is_virtual = state.curves(), state.history.is_virtual
+    curves, is_virtual = state.curves(), state.clock.is_virtual
     distances = {one.time_s or 0.0: one for one in curves.consensus if is_virtual}
     for number, scores in enumerate(curves.scores, 1):
         is_end = is_virtual and is_over and scores is curves.scores[-1]

@@ -40,7 +40,7 @@ from p2pgan.text.wording import count_text
 from p2pgan.views.algorithms import in_words
 from p2pgan.views.diagnosis.findings import nodes_text
 from p2pgan.views.pictures import file_inside
-from p2pgan.views.stored_outcome import outcome_of
+from p2pgan.views.summary import outcome_of
 
 # --------------------------------------------------------------------------------------------------
 # Finds the runs and comparisons below some paths, without reading their logs.

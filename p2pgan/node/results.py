@@ -19,12 +19,11 @@ from p2pgan.node.saving import ledger_beside
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.record.outcome import Facts
-from p2pgan.record.rundir import RunDirectory, records_of, skimmed
+from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Agreed, Problem, Scores, VectorSent
-from p2pgan.record.traffic import measure
 from p2pgan.results.summary import LastStepResult, Outcome, Standings, summary
 from p2pgan.types import COORDINATOR, Net
-from p2pgan.views.summary import gate_warnings, read_summary
+from p2pgan.views.summary import RunState, gate_warnings
 
 
 class Simulated(NamedTuple):
@@ -57,7 +56,10 @@ def sum_up(
     Raises:
         RecordError, CheckpointError: if a log or a checkpoint cannot be read.
     """
-    logged, history = read_summary(directory)
+    overlay = whole_overlay(plan)
+    facts = new_facts(plan, {node: neighbors_of(plan, overlay, node) for node in overlay.nodes})
+    state = RunState.read(directory, facts=facts)
+    logged = state.summary()
     busy_s, counted = simulated or Simulated()
     if isinstance(plan, LoadedPlan):
         plan.read_local_states({node: directory.checkpoint(node) for node in plan.nodes})
@@ -90,9 +92,9 @@ def sum_up(
         busy_s=logged_s if busy_s is None else busy_s,
         interrupted=interrupted,
         epsilon=epsilon_of(plan, directory),
-        kinds=measure(directory).kinds,
-        history=history,
-        facts=_logged_facts(plan, directory),
+        kinds=state.kinds(),
+        history=state.history,
+        facts=facts,
         problems=[
             Problem(code="process_failed", nodes=[node], text=f"`{node}` failed: {cause}")
             for node, cause in (failed or {}).items()
@@ -123,14 +125,6 @@ def new_facts(plan: Plan, neighbors: Mapping[str, Sequence[str]]) -> Facts:
     awaited = {node: peers for node, peers in neighbors.items() if plan.system.is_owner(node)}
     facts = Facts(to_tables(plan.config), plan.honest, awaited)
     facts.has_partial_views = has_partial_views(plan)
-    return facts
-
-
-def _logged_facts(plan: Plan, directory: RunDirectory) -> Facts:
-    overlay = whole_overlay(plan)
-    facts = new_facts(plan, {node: neighbors_of(plan, overlay, node) for node in overlay.nodes})
-    for record in skimmed(directory):
-        facts.add(record)
     return facts
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
-from p2pgan.config.scorers import scorer_of, shown_metrics
+from p2pgan.config.scorers import FEW_TESTS, scorer_of, shown_metrics
 from p2pgan.files import natural
 from p2pgan.record import schema, verdict
 from p2pgan.record.order import RecordClock
@@ -17,8 +17,6 @@ from p2pgan.record.presence import Presence
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
 from p2pgan.record.scores import (
-    BY_CHANCE,
-    Comparability,
     LatestScores,
     LoggedScore,
     ScoreCurve,
@@ -46,6 +44,11 @@ _BEFORE_START: Final = frozenset({"run_started", "checkpoint_restored", "node_st
 
 _FEW_TESTS: Final = "Too few test images to say"
 
+SAME_GENERATOR: Final = "all nodes hold the same generator"
+OWN_TESTS: Final = "each node scores on its own test images"
+OTHER_SAMPLES: Final = "the nodes score different numbers of samples"
+BY_CHANCE: Final = "no score stands apart from the others by more than its uncertainty"
+
 
 class RunHistory:
     """Works out a run's status, scores and overall assessment from its log records.
@@ -72,7 +75,11 @@ class RunHistory:
         """Real seconds from the first record to the last work, without pauses before resumes."""
         self._worked: datetime | None = None
         self.latest, self.curve = LatestScores(), ScoreCurve()
-        self.comparability = Comparability()
+        self._has_own_tests = False
+        self._origins: dict[str, str] = {}
+        """For each node that has taken the last step, the node from which its networks came."""
+        self.is_ending = False
+        """Whether a node has taken the last step since the latest round."""
         self._restored: dict[str, int] = {}
         """The iterations of each node that has resumed, until it ends a round."""
         self._used_s: dict[str, float] = {}
@@ -115,12 +122,12 @@ class RunHistory:
             case schema.Consensus():
                 self._looks.add(record.time_s)
             case RunStarted():
-                self.comparability.add(record)
+                self._has_own_tests |= _has_own_tests(body.config)
                 self.starts.append(body)
                 self.settings = self.settings or body.config
                 self._times = max(self._times, figure_in(body.config, "score", "times"))
             case schema.Averaged() | schema.Agreed():
-                self.comparability.add(record)
+                self._origins[node], self.is_ending = body.origin, True
             case schema.CheckpointRestored():
                 self._restored[node] = body.iterations
             case schema.NodeStarted():
@@ -135,7 +142,7 @@ class RunHistory:
     def _add_round(self, node: str, body: schema.RoundFinished, record: Record) -> None:
         self.clock.see(record)
         self.presence.add_round(node, self.clock.since_s(record))
-        self._used_s[node] = body.used_s or 0.0
+        self._used_s[node], self.is_ending = body.used_s or 0.0, False
         # After a resume, only the exchange of a round may be left, which has no losses.
         has_trained = body.iterations != self._restored.pop(node, None)
         if _is_finite(body.loss_d) or _is_finite(body.loss_g):
@@ -168,7 +175,7 @@ class RunHistory:
         if body.after is not None:
             self._stepped_s = time_s
         elif node not in self.hostile:
-            self.curve.add(time_s if self.is_virtual else self.moment(node, body), node, body)
+            self.curve.add(time_s if self.clock.is_virtual else self.moment(node, body), node, body)
 
     def moment(self, node: str, body: Scores | schema.RoundFinished) -> float:
         """Returns a number that is the same for the scores that belong to one point of a curve."""
@@ -184,11 +191,18 @@ class RunHistory:
     @property
     def virtual_s(self) -> float | None:
         """Virtual seconds until the last node stopped, if the run is in virtual time."""
-        return self.stopped_s if self.is_virtual else None
+        return self.stopped_s if self.clock.is_virtual else None
 
     @property
-    def is_virtual(self) -> bool:
-        return self.clock.is_virtual
+    def cut_s(self) -> float:
+        """When a run in virtual time is to stop its nodes, or 0 if it is not."""
+        return figure_in(self.settings, "virtual", "duration_s") if self.clock.is_virtual else 0
+
+    @property
+    def has_stand_ins(self) -> bool:
+        """Whether the run only plays the protocol, without training networks."""
+        virtual = self.settings.get("virtual") if self.clock.is_virtual else None
+        return isinstance(virtual, dict) and virtual.get("train", "networks") != "networks"
 
     @property
     def gone(self) -> set[str]:
@@ -197,7 +211,9 @@ class RunHistory:
     def scores(self) -> dict[str, Scores]:
         """Returns each node's latest scores, or its checkpoint's if others go on without it."""
         gone = self.gone
-        return self.latest.without(() if gone == self.ends.keys() and not self.is_virtual else gone)
+        return self.latest.without(
+            () if gone == self.ends.keys() and not self.clock.is_virtual else gone
+        )
 
     def counted(self) -> dict[str, Scores]:
         """Returns, by node id, the latest scores that count toward the run's mean score.
@@ -222,10 +238,10 @@ class RunHistory:
         It leaves out simulated attackers. Its last point is the run's score, which is taken after
         any last step (`final`).
         """
-        is_of_all = not self.is_virtual or self.curve.last().keys() == {COORDINATOR}
+        is_of_all = not self.clock.is_virtual or self.curve.last().keys() == {COORDINATOR}
         last = [*map(LoggedScore.of, self.counted().values())]
         points = self.curve.points_at(None if is_of_all else self._looks, last)
-        if not self.is_virtual:
+        if not self.clock.is_virtual:
             return [replace(one, time_s=None) for one in points]
         # Over bad links, the last step may end long after the training.
         ends = [replace(one, time_s=max(one.time_s or 0.0, self._stepped_s)) for one in points[-1:]]
@@ -249,8 +265,7 @@ class RunHistory:
             return "empty"
         if is_open and (is_live or not ends):
             return "running" if is_live else "silent"
-        duration_s = figure_in(self.settings, "virtual", "duration_s") if self.is_virtual else 0
-        return "finished" if ends == {"finished"} or 0 < duration_s <= self.stopped_s else "stopped"
+        return "finished" if ends == {"finished"} or 0 < self.cut_s <= self.stopped_s else "stopped"
 
     def shards(self) -> tuple[list[str], dict[str, Shard]]:
         """Returns the names of all image classes, and a description of each node's training data.
@@ -297,9 +312,7 @@ class RunHistory:
             is_young=is_early,
         )
         fids = [initial, *fids] if fids and initial is not None else fids
-        if (
-            trend == "failed" and standing != "finished"
-        ):  # the remaining iterations might have helped
+        if trend == "failed" and standing != "finished":  # more iterations might have helped
             trend, tone = "far", "warn"
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
@@ -311,24 +324,19 @@ class RunHistory:
         detail = f"{main.title} {way}" + (f" ± {figure_text(margin)}" if margin else "")
         has_floor = real_fid is not None and math.isfinite(real_fid)
         detail += f"; real images score {figure_text(real_fid)}" if has_floor else ""
-        if last and not any(scores.samples for scores in last.values()):
+        if self.has_stand_ins or (last and not any(one.samples for one in last.values())):
             trend, tone, title, has_diverged, fids = "unknown", "", "No networks trained", False, []
         if lacks_tests := lack_tests(last.values()) and not has_diverged:
             trend, tone, title, fids, is_noise = "unknown", "", _FEW_TESTS, [], False
-        unranked = self.comparability.obstacle(last)
+        unranked = self.obstacle(last)
         ranked, advice = [] if unranked else self._ranked(sound, last), ""
         as_ranked = {one.id: replace(last[one.id], fid=one.fid) for one in ranked}
         has_best, has_worst = stand_apart(as_ranked)
         unranked = unranked if has_best or has_worst else BY_CHANCE
         if tone in ("warn", "bad") or (is_noise and standing != "running"):
-            shards = self.shards()[1].values()
-            advice = verdict.remedy(
-                [] if is_noise else course,
-                self.settings,
-                shards,
-                bool(self.hostile),
-                is_young=is_early,
-            )
+            shards, shown = self.shards()[1].values(), [] if is_noise else course
+            has_attackers = bool(self.hostile)
+            advice = verdict.remedy(shown, self.settings, shards, has_attackers, is_young=is_early)
         return RunVerdict(
             standing=standing,
             trend=trend,
@@ -347,6 +355,27 @@ class RunHistory:
             worst=ranked[-1] if len(ranked) > 1 and has_worst else None,
             unranked=unranked,
         )
+
+    def obstacle(self, scores: Mapping[str, Scores], *, of_all: bool = False) -> str:
+        """Returns why a lower score of these nodes shows no better generator, or else nothing.
+
+        With `of_all`, the question is about their scores against the pooled test images.
+        """
+        if len(scores) < 2:
+            return ""
+        pools = {(one.nodes_all, one.images_all) for one in scores.values()}
+        is_pooled = of_all and len(pools) == 1 and (None, None) not in pools
+        origins = {one.after and self._origins.get(node) for node, one in scores.items()}
+        reasons = {
+            SAME_GENERATOR: len(origins) == 1 and None not in origins,
+            OWN_TESTS: self._has_own_tests and not is_pooled,
+            OTHER_SAMPLES: len({one.samples for one in scores.values()}) > 1,
+        }
+        if found := [reason for reason, holds in reasons.items() if holds]:
+            return ", and ".join(found[:2])
+        if lack_tests(scores.values()) and not is_pooled:
+            return FEW_TESTS
+        return "" if any(stand_apart(scores, of_all=is_pooled)) else BY_CHANCE
 
     def _up_to(self, node: str, iterations: float) -> list[tuple[int, float]]:
         series = self._series[node]
@@ -373,6 +402,11 @@ class RunHistory:
             common = math.inf
         ranked = (Ranked(node, self._up_to(node, common)[-1][1]) for node in living)
         return sorted(ranked, key=lambda one: one.fid)
+
+
+def _has_own_tests(settings: Mapping[str, Any]) -> bool:
+    kind = str(settings.get("dataset")).split(":")[0]
+    return kind == "own" or (kind == "sites" and not figure_in(settings, "score", "all_sites"))
 
 
 def _is_finite(value: float | None) -> bool:

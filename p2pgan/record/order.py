@@ -288,6 +288,11 @@ class RecordClock:
         self._last = record.wall
 
     @property
+    def is_simulated(self) -> bool:
+        """Whether one process plays all nodes, and so knows the truth about each."""
+        return self.is_virtual or self.is_lockstep
+
+    @property
     def has_begun(self) -> bool:
         return self._first is not None
 
@@ -299,7 +304,7 @@ class RecordClock:
 
     def at_s(self, unix_s: float) -> float:
         """Returns a moment of real time as seconds from the start of the run."""
-        return unix_s - self._first.timestamp() if self._first else 0.0
+        return unix_s - self._first.timestamp() - self._paused_s if self._first else 0.0
 
     def on_first_day(self, of_day: time) -> datetime:
         """Combines a time of day (UTC) with the date on which the run began."""

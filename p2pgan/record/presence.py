@@ -11,7 +11,7 @@ Times are seconds on the run's clock.
 import math
 from bisect import bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final, get_args
@@ -195,12 +195,10 @@ class Presence:
                     self._broken.add((node, body.peer))
                 self._doubt(body.peer, node)
             case schema.PeerJoined() | schema.PeerRecovered():
+                way = node, body.peer
                 if isinstance(body, schema.PeerJoined):
-                    self._broken.discard((node, body.peer))
-                if (spans := self.lost.get((node, body.peer))) and (
-                    node,
-                    body.peer,
-                ) not in self._broken:
+                    self._broken.discard(way)
+                if (spans := self.lost.get(way)) and way not in self._broken:
                     spans[-1] = spans[-1][0], min(spans[-1][1], self.now_s)
                 if self._nodes[body.peer].own in ENDED:
                     self._hear(body.peer, "unknown")
@@ -286,6 +284,10 @@ class Presence:
                 self._settled[node] = _death_s(one), "dead"
             elif (is_over or not is_live) and not one.faults:
                 self._settled[node] = self.now_s, "unknown"
+
+    def settle_stuck(self, nodes: Iterable[str]) -> None:
+        """Notes, after `settle`, that these nodes run but make no progress."""
+        self._settled |= dict.fromkeys(nodes, (self.now_s, "degraded"))
 
     def unsettle(self) -> None:
         """Forgets what `settle` has found, before further records come."""

@@ -8,17 +8,14 @@ from typing import Any, Final, NamedTuple, Self
 
 import msgspec
 
-from p2pgan.config.scorers import FEW_TESTS, Uncertainty, has_risen, is_lower
+from p2pgan.config.scorers import Uncertainty, has_risen, is_lower
 from p2pgan.files import natural
 from p2pgan.record import schema
 from p2pgan.record.schema import (
-    Agreed,
-    Averaged,
     CheckpointRestored,
     NodeStarted,
     Recognition,
     Record,
-    RunStarted,
     Scores,
     kind_of,
 )
@@ -390,57 +387,6 @@ def recognition_statistics(rows: Mapping[str, Classes]) -> dict[str, Any] | None
 
 def _number(value: float | None) -> float:
     return math.nan if value is None else value
-
-
-SAME_GENERATOR: Final = "all nodes hold the same generator"
-OWN_TESTS: Final = "each node scores on its own test images"
-OTHER_SAMPLES: Final = "the nodes score different numbers of samples"
-BY_CHANCE: Final = "no score stands apart from the others by more than its uncertainty"
-
-
-class Comparability:
-    """Follows what a log says about the nodes' test images and about their last step."""
-
-    def __init__(self) -> None:
-        self._has_own_tests = False
-        self._origins: dict[str, str] = {}
-        """For each node that has taken the last step, the node from which its networks came."""
-
-    def add(self, record: Record) -> None:
-        match body := record.body:
-            case Averaged() | Agreed():
-                self._origins[record.node] = body.origin
-            case RunStarted():
-                kind, score = (
-                    str(body.config.get("dataset")).split(":")[0],
-                    body.config.get("score"),
-                )
-                is_pooled = isinstance(score, Mapping) and score.get("all_sites")
-                self._has_own_tests |= kind == "own" or (kind == "sites" and not is_pooled)
-
-    def obstacle(self, scores: Mapping[str, Scores], *, of_all: bool = False) -> str:
-        """Returns why a lower score of these nodes shows no better generator, or else nothing.
-
-        With `of_all`, the question is about their scores against the pooled test images.
-        """
-        if len(scores) < 2:
-            return ""
-        pools = {(one.nodes_all, one.images_all) for one in scores.values()}
-        is_pooled = of_all and len(pools) == 1 and (None, None) not in pools
-        reasons = {
-            SAME_GENERATOR: self._are_alike(scores),
-            OWN_TESTS: self._has_own_tests and not is_pooled,
-            OTHER_SAMPLES: len({one.samples for one in scores.values()}) > 1,
-        }
-        if found := [reason for reason, holds in reasons.items() if holds]:
-            return ", and ".join(found[:2])
-        if lack_tests(scores.values()) and not is_pooled:
-            return FEW_TESTS
-        return "" if any(stand_apart(scores, of_all=is_pooled)) else BY_CHANCE
-
-    def _are_alike(self, scores: Mapping[str, Scores]) -> bool:
-        origins = {one.after and self._origins.get(node) for node, one in scores.items()}
-        return len(origins) == 1 and None not in origins
 
 
 def stand_apart(scores: Mapping[str, Scores], *, of_all: bool = False) -> tuple[bool, bool]:

@@ -4,15 +4,14 @@ Vectors count by their own records, which no crash loses, and other messages by 
 Predictions come from `p2pgan.request.traffic_formulas`, since they need model sizes.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, Literal
 
 import msgspec
 
 from p2pgan.record import schema
-from p2pgan.record.rundir import Log, RunDirectory, records_of
-from p2pgan.record.schema import UNRECORDED, Record, Tally
+from p2pgan.record.schema import UNRECORDED, Tally
 from p2pgan.record.schema import Traffic as TrafficBody
 from p2pgan.types import COORDINATOR
 
@@ -102,125 +101,61 @@ class TrafficRow(msgspec.Struct, frozen=True, kw_only=True):
         return {**fields, "ratio": self.ratio, "overhead": self.overhead}
 
 
-class MeasuredTraffic:
-    """Accumulates the traffic of a run."""
+class MessageCounts:
+    """Sums up the `traffic` records of a run."""
 
     def __init__(self) -> None:
-        self.config: dict[str, Any] = {}
-        """The resolved configuration; empty if unknown."""
-        self.spokes: Counter[tuple[str, str]] = Counter()
+        self.nodes: set[str] = set()
+        """The nodes that write such records."""
+        self.spokes = Counter[tuple[str, str]]()
         """Messages of `COUNTED` by sender and receiver, provided the run has a coordinator."""
-        self._told: dict[str, dict[str, Tally]] = {}
-        self._vectors: dict[str, dict[str, Tally]] = {}
-        self._rounds: dict[str, int] = {}
-        self._iterations: dict[str, int] = {}
-        self._running: set[str] = set()
-        self._started_again: set[str] = set()
+        self.other_bytes, self.other_bytes_by = 0, Counter[str]()
+        """The payload of the kinds that have no records of their own: in all, and by sender."""
+        self._sums: defaultdict[str, list[int]] = defaultdict(lambda: [0, 0])
+        """The messages and their payload, by kind."""
+        self.header_bytes: defaultdict[str, int] = defaultdict(int)
+        """The bytes besides the payload, by kind; empty unless messages went through sockets."""
 
-    def add(self, record: Record) -> None:
-        node, body = record.node, record.body
-        match body:
-            case schema.RunStarted():
-                self.config = self.config or body.config
-            case TrafficBody():
-                count_sent(self._told.setdefault(node, {}), body)
-                if node != COORDINATOR:
-                    for _, is_sent, tally in counted_in(body):
-                        ends = (node, COORDINATOR) if is_sent else (COORDINATOR, node)
-                        self.spokes[ends] += tally.messages
-            case schema.VectorSent():
-                count_vector(self._vectors.setdefault(node, {}), node, body)
-            case schema.RoundFinished():
-                self._came_to(node, body.round, body.iterations)
-            case schema.NodeStarted():
-                self._started_again |= {node} & self._running
-                self._running.add(node)
-            case schema.NodeStopped():
-                self._running.discard(node)
-                self._came_to(node, body.rounds, body.iterations)
+    def add(self, node: str, body: TrafficBody) -> None:
+        self.nodes.add(node)
+        for kind, tally in body.sent.items():
+            sums = self._sums[kind]
+            sums[0] += tally.messages
+            sums[1] += tally.payload_bytes
+            if tally.bytes is not None:
+                self.header_bytes[kind] += tally.bytes - tally.payload_bytes
+            if kind in UNRECORDED:
+                self.other_bytes += tally.payload_bytes
+                self.other_bytes_by[node] += tally.payload_bytes
+        if node != COORDINATOR:
+            for _, is_sent, tally in counted_in(body):
+                ends = (node, COORDINATOR) if is_sent else (COORDINATOR, node)
+                self.spokes[ends] += tally.messages
 
-    @property
-    def kinds(self) -> dict[str, Tally]:
-        """The count and size of all sent messages, by message kind.
+    def kinds(self, vectors: Mapping[str, Tally]) -> dict[str, Tally]:
+        """Returns all sent messages by kind, those with a payload first.
 
-        Kinds with a payload come first, in the order of `DIRECTIONS`, followed by control messages.
+        `vectors` has the kinds that count by their own records.
         """
-        total: dict[str, Tally] = {}
-        for node in {**self._vectors, **self._told}:
-            told = self._told.get(node, {})
-            for kind, tally in (told | self._vectors.get(node, {})).items():
-                if kind in told and (size := told[kind].bytes) is not None:
-                    headers = size - told[kind].payload_bytes
-                    tally = msgspec.structs.replace(tally, bytes=tally.payload_bytes + headers)
-                _count(total, kind, tally)
-        ordered = [kind for kind in DIRECTIONS if kind in total]
-        return {kind: total[kind] for kind in (*ordered, *sorted(total.keys() - set(ordered)))}
-
-    @property
-    def counted_bytes(self) -> Counter[str]:
-        """The payload bytes that each node sent in messages without individual log records.
-
-        It covers the coordinator-worker kinds in `COUNTED`, such as image batches and feedback.
-        """
-        return +Counter(
-            {
-                node: sum(told[kind].payload_bytes for kind in COUNTED if kind in told)
-                for node, told in self._told.items()
-            }
-        )
-
-    @property
-    def is_networked(self) -> bool:
-        """Whether the messages went through real sockets rather than through a simulator."""
-        return any(t.bytes is not None for told in self._told.values() for t in told.values())
-
-    @property
-    def cut_off(self) -> set[str]:
-        """The nodes whose traffic counts are incomplete, because they crashed and restarted."""
-        return self._started_again & self._told.keys()
-
-    @property
-    def rounds(self) -> dict[str, int]:
-        """Rounds that each node finished."""
-        return dict(self._rounds)
-
-    @property
-    def iterations(self) -> int:
-        """The coordinator's iteration count if it is logged, else the highest of any node."""
-        most = max(self._iterations.values(), default=0)
-        return self._iterations.get(COORDINATOR, most)
-
-    def _came_to(self, node: str, rounds: int, iterations: int) -> None:
-        self._rounds[node] = max(rounds, self._rounds.get(node, 0))
-        self._iterations[node] = max(iterations, self._iterations.get(node, 0))
-
-
-def measure(log: Log) -> MeasuredTraffic:
-    """Counts the messages and bytes recorded in a run directory or in a single log file.
-
-    A single file covers only the nodes that wrote to it.
-
-    Raises:
-        RecordError: if the log cannot be read.
-        ConfigError: if the log does not hold the configuration, and `run.toml` cannot be read.
-    """
-    measured = MeasuredTraffic()
-    for record in records_of(log):
-        measured.add(record)
-    if not measured.config and isinstance(log, RunDirectory):
-        measured.config = log.read_run_toml()
-    return measured
+        sums = self._sums | {k: [one.messages, one.payload_bytes] for k, one in vectors.items()}
+        kinds, headers = {}, self.header_bytes
+        for kind in [*(k for k in DIRECTIONS if k in sums), *sorted(sums.keys() - DIRECTIONS)]:
+            messages, payload_bytes = sums[kind]
+            size = payload_bytes + headers.get(kind, 0) if headers else None
+            kinds[kind] = Tally(messages=messages, payload_bytes=payload_bytes, bytes=size)
+        return kinds
 
 
 def count_sent(counts: dict[str, Tally], body: TrafficBody) -> None:
     """Adds the sent messages of a `traffic` record to `counts`."""
     for kind, tally in body.sent.items():
-        _count(counts, kind, tally)
+        add_tally(counts, kind, tally)
 
 
 def count_vector(counts: dict[str, Tally], sender: str, body: schema.VectorSent) -> None:
     """Adds one transfer of network weights by `sender` to `counts`, keyed by message kind."""
-    _count(counts, _kind_of(sender, body), Tally(messages=1, payload_bytes=body.bytes))
+    kind = kind_of_vector(sender, body.peer, body.purpose)
+    add_tally(counts, kind, Tally(messages=1, payload_bytes=body.bytes))
 
 
 def directions_of(kinds: Iterable[str]) -> dict[str, Direction]:
@@ -272,24 +207,22 @@ def vectors_of(kinds: Mapping[str, Tally]) -> Tally:
     """Sums the counts and sizes of all message kinds that carry data, skipping control messages."""
     total = {"": Tally(messages=0, payload_bytes=0, bytes=0)}
     for kind in kinds.keys() & DIRECTIONS.keys():
-        _count(total, "", kinds[kind])
+        add_tally(total, "", kinds[kind])
     return total[""]
 
 
-def _kind_of(sender: str, body: schema.VectorSent) -> str:
+def kind_of_vector(sender: str, receiver: str, purpose: str | None) -> str:
     """Returns the message kind under which a transfer of network weights is counted.
 
     This is the record's `purpose` if it has one. Otherwise it is `model` from a coordinator,
     `update` to a coordinator, and `mix` between peers.
     """
-    if body.purpose is not None:
-        return body.purpose
     if sender == COORDINATOR:
-        return "model"
-    return "update" if body.peer == COORDINATOR else "mix"
+        return purpose or "model"
+    return purpose or ("update" if receiver == COORDINATOR else "mix")
 
 
-def _count(counts: dict[str, Tally], kind: str, tally: Tally) -> None:
+def add_tally(counts: dict[str, Tally], kind: str, tally: Tally) -> None:
     """Adds `tally` to `counts[kind]`. The total `bytes` is `None` if it is `None` in either."""
     before = counts.get(kind)
     if before is None:

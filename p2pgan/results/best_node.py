@@ -112,7 +112,7 @@ def taken(run: Run, node: str | None) -> ChosenNode:
     if (score := known.get(best)) is None:
         return ChosenNode(best, among, None, None, 0, scorer, best_at=at, _site=site)
     fid, fid_all = score.fid, score.fid_all
-    why = history.comparability.obstacle(finite, of_all=True)
+    why = history.obstacle(finite, of_all=True)
     if not (why or stand_apart(finite, of_all=all(one.fid_all for one in finite.values()))[0]):
         why = "others score as well, within the uncertainty"
     unsure = score.uncertainty

@@ -11,7 +11,7 @@ from p2pgan.gan.checkpoint import about_of
 from p2pgan.record.rundir import RunDirectory, earlier_runs
 from p2pgan.record.schema import RunOutcome
 from p2pgan.text.escaping import printable
-from p2pgan.views.stored_outcome import outcome_of
+from p2pgan.views.summary import outcome_of
 
 
 def stored_outcome(directory: RunDirectory, node: str) -> RunOutcome | None:

@@ -1,5 +1,6 @@
 """What a reader of a log must know of the run's algorithm, model and overlay, without PyTorch."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -13,8 +14,9 @@ from p2pgan.config.scorers import OF_SINGLE, scorer_of
 from p2pgan.config.sites import dataset_text
 from p2pgan.errors import P2PGanError
 from p2pgan.record.history import RunHistory
+from p2pgan.record.outcome import Facts
 from p2pgan.record.rundir import EARLIER, Log, RunDirectory, earlier_runs
-from p2pgan.types import NETS, Net
+from p2pgan.types import COORDINATOR, NETS, Net
 from p2pgan.user_code import is_own
 from p2pgan.views.site_names import beginning_of, relabeled
 
@@ -123,21 +125,51 @@ def setup_of(log: Log, history: RunHistory) -> dict[str, str]:
     setup = {}
     if traits_of(history.settings.get("algorithm")).has_coordinator:
         setup["overlay"] = "star"
-    elif isinstance(log, RunDirectory):
-        with suppress(OSError, ValueError):
-            setup["overlay"] = decode(log.overlay_json.read_bytes(), type=_Overlay).graph.name
+    elif name := stored_overlay(log).graph.get("name"):
+        setup["overlay"] = str(name)
     if history.starts:
         kind = "lockstep" if history.clock.is_lockstep else "daemons"
-        setup["clock"] = "virtual" if history.is_virtual else kind
+        setup["clock"] = "virtual" if history.clock.is_virtual else kind
     return setup
 
 
-class _GraphName(Struct):
-    name: str
+class _Edge(Struct):
+    source: str
+    target: str
 
 
-class _Overlay(Struct):
-    graph: _GraphName
+class _ListedSite(Struct):
+    id: str
+    address: str | None = None
+
+
+class StoredOverlay(Struct):
+    """A run's `overlay.json`. Building its graph would take longer than a summary."""
+
+    graph: dict[str, Any] = {}
+    edges: list[_Edge] = []
+    nodes: list[_ListedSite] = []
+
+
+def stored_overlay(log: Log) -> StoredOverlay:
+    """Returns the overlay with which a run began, or an empty one if it cannot be read."""
+    with suppress(OSError, ValueError):
+        if isinstance(log, RunDirectory):
+            return decode(log.overlay_json.read_bytes(), type=StoredOverlay)
+    return StoredOverlay()
+
+
+def expected_facts(log: Log, settings: Mapping[str, Any]) -> Facts:
+    """Returns the facts of a run before its first record: whom each node should meet."""
+    overlay, algorithm = stored_overlay(log), settings.get("algorithm")
+    members = [site.id for site in overlay.nodes if site.id != COORDINATOR]
+    if traits_of(algorithm).has_coordinator:
+        return Facts(settings, members, {COORDINATOR: members})
+    neighbors = defaultdict(list)
+    for edge in () if algorithm in ("standalone", "centralised") else overlay.edges:
+        neighbors[edge.source].append(edge.target)
+        neighbors[edge.target].append(edge.source)
+    return Facts(settings, members, neighbors)
 
 
 def edition_text(log: Log, settings: Mapping[str, Any]) -> str:

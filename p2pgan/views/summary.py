@@ -5,7 +5,9 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from copy import copy
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any, Literal, Protocol, Self, cast
 
 import msgspec
@@ -16,8 +18,18 @@ from p2pgan.errors import P2PGanError
 from p2pgan.files import natural
 from p2pgan.record import schema
 from p2pgan.record.history import RunHistory, figure_in
-from p2pgan.record.problems import told_once, traffic_text, worded
-from p2pgan.record.rundir import Log, RunDirectory, is_live, processes_of, skimmed_gulps
+from p2pgan.record.outcome import Facts, assess
+from p2pgan.record.problems import told_once, traffic_text, with_names, worded
+from p2pgan.record.rundir import (
+    Log,
+    RunDirectory,
+    event_files,
+    is_live,
+    is_summed_up,
+    processes_of,
+    skimmed_gulps,
+    withdrawn,
+)
 from p2pgan.record.schema import UNRECORDED, VECTORS, NodeState, Record, RunOutcome, Tally
 from p2pgan.record.scores import (
     LoggedScore,
@@ -27,23 +39,22 @@ from p2pgan.record.scores import (
     quality_statistics,
     score_statistics,
 )
-from p2pgan.record.traffic import count_sent
+from p2pgan.record.traffic import MessageCounts
 from p2pgan.record.verdict import RunStatus, RunVerdict, status_and_title
-from p2pgan.stored.summaries import unlogged_warnings
+from p2pgan.stored.summaries import add_summary, outcome_in, tells_outcome, unlogged_warnings
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import bytes_text, count_text, names_text
 from p2pgan.types import COORDINATOR
-from p2pgan.views.algorithms import edition_text, traits_of
+from p2pgan.views.algorithms import edition_text, expected_facts, stored_tables
 from p2pgan.views.course import Course
 from p2pgan.views.diagnosis.diagnosis import TOO_LARGE_REMEDY, apart_findings, diagnose
 from p2pgan.views.diagnosis.evidence import Evidence
 from p2pgan.views.diagnosis.findings import Diagnosis, Finding, warning
 from p2pgan.views.diagnosis.timings import Timings
 from p2pgan.views.site_names import ids_in
-from p2pgan.views.stored_outcome import outcome_of
 from p2pgan.views.troubles import InjectedFault, NodeTroubles, Troubles
 from p2pgan.views.vectors.accounts import Drop, OpenVector, OpenVectors
-from p2pgan.views.vectors.exchanges import Edge, NodeTraffic, VectorTally, tally
+from p2pgan.views.vectors.exchanges import Edge, NodeTraffic, VectorTally
 
 SETTINGS = ("algorithm", "dataset", "partition", "seed", "minutes")
 """Keys of the configuration that a summary repeats."""
@@ -57,6 +68,12 @@ _ENDINGS = {"dead": "died", "degraded": "stuck", "suspect": "out of reach", "up"
 
 _OF_PEERS = frozenset({"peer_suspected", "peer_lost"})
 """The kinds of record after which any record of the peer is news."""
+
+_UNWEIGHED = frozenset({"vector_sent", "vector_mixed", "traffic"})
+"""Frequent kinds of record that cannot change an outcome."""
+
+STUCK_ROUNDS, STUCK_S = 10, 60.0
+"""A round is overdue after both so many usual ones and this time, since scoring takes a while."""
 
 
 class ConsensusPoint(msgspec.Struct, frozen=True, kw_only=True):
@@ -122,14 +139,6 @@ class NodeSummary(msgspec.Struct, kw_only=True):
         return None if self.of_all is None else self.of_all.fid
 
 
-class PeerEvent(msgspec.Struct, frozen=True, kw_only=True):
-    """A report by `node` that it lost contact with `peer`, or that their handshake was refused."""
-
-    node: str
-    peer: str
-    reason: str
-
-
 class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """Totals, scores and warnings of a run."""
 
@@ -180,11 +189,8 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """Vectors sent to nodes whose logs are missing."""
     unaccounted: list[OpenVector]
     """Vectors without an outcome although no node died, which indicates a bug."""
-    peers_lost: list[PeerEvent]
-    peers_refused: list[PeerEvent]
     troubled: list[NodeTroubles]
     """Nodes that died, restarted, were suspected or lost by peers, or could not save."""
-    faults: int
     scorer: str = ""
     """The scorer's name; empty if the log has none."""
     scores: dict[str, dict[str, float]]
@@ -260,10 +266,21 @@ def summarise(log: Log, *others: Reader) -> RunSummary:
     return state.summary(state.outcome())
 
 
-def read_summary(log: Log) -> tuple[RunSummary, RunHistory]:
-    """Returns the summary of a run whose outcome is still to be found, and its history."""
-    state = RunState.read(log)
-    return state.summary(), state.history
+def outcome_of(log: Log) -> RunOutcome | None:
+    """Returns a run's outcome as `RunState.outcome` does, from its summary if that tells it.
+
+    Raises:
+        RecordError: if the log cannot be read.
+    """
+    is_told = _summed_outcome(log) or not event_files(log)
+    return (RunState(log) if is_told else RunState.read(log)).outcome()
+
+
+def _summed_outcome(log: Log) -> RunOutcome | None:
+    with suppress(msgspec.ValidationError):
+        if is_summed_up(log) and (summary := result_of(log)) and tells_outcome(summary):
+            return outcome_in(summary)
+    return None
 
 
 def progress_of(nodes: Sequence[NodeSummary]) -> tuple[int, int]:
@@ -282,17 +299,6 @@ def result_of(log: Log) -> dict[str, Any]:
     return {}
 
 
-def unaccounted(log: Log) -> list[OpenVector]:
-    """Returns the weight transfers whose outcome was never logged, although no process died.
-
-    Any such transfer indicates a bug or an incomplete log.
-
-    Raises:
-        RecordError: if the log cannot be read.
-    """
-    return tally(log).loose().unaccounted
-
-
 def gate_warnings(refused: int) -> list[str]:
     """Returns a line on the transfers that have exceeded `gate.norm`, if there are any."""
     return [str(_too_large(refused))] if refused > 0 else []
@@ -307,19 +313,25 @@ class RunState:
     """What a run's log has told so far. Every view takes its figures from here.
 
     It is given the records in batches, and may be asked between any two of them.
+
+    Args:
+        facts: what is known of the run's members before its first record, if more than its
+            folder tells.
     """
 
-    def __init__(self, log: Log) -> None:
+    def __init__(self, log: Log, facts: Facts | None = None) -> None:
         self.log, self._run, self._records = log, "", 0
+        self._facts = facts
+        """What decides the outcome. It is not kept if the summary tells that, or if the records
+        call the sites by name."""
+        self._logged_outcome: RunOutcome | None = None
         self.history, self.course = RunHistory(), Course()
         self.clock, self.presence = self.history.clock, self.history.presence
         self.timings = Timings(self.clock)
         self.tally, self.troubles = VectorTally(ids=ids_in(log)), Troubles(self.history)
         self.recognitions = Recognitions()
         self._diagnosis: Diagnosis | None = None
-        self._kinds: dict[str, Tally] = {}
-        self.other_bytes = 0
-        """The payload of the messages that are only counted, such as images and feedback."""
+        self.messages = MessageCounts()
         self._rounds: dict[str, schema.RoundFinished] = {}
         self._round_ends: dict[str, datetime] = {}
         self._round_s = 0.0
@@ -330,22 +342,18 @@ class RunState:
         self._scores_after: dict[str, schema.Scores] = {}
         self._origins: dict[str, str] = {}
         self._consensus: list[ConsensusPoint] = []
-        self.is_ending = False
-        """Whether a node has taken the last step since the latest round."""
-        self._lost: list[PeerEvent] = []
-        self._refused: list[PeerEvent] = []
         self.walls: tuple[datetime, ...] = ()
         """The times of the earliest and the latest record."""
 
     @classmethod
-    def read(cls, log: Log, *others: Reader) -> Self:
+    def read(cls, log: Log, *others: Reader, facts: Facts | None = None) -> Self:
         """Reads a whole log, and passes each record to the `others` too.
 
         Raises:
             RecordError: if the log cannot be read.
             ConfigError: if it does not hold the configuration, and `run.toml` cannot be read.
         """
-        state = cls(log)
+        state = cls(log, facts)
         for records in map(list, skimmed_gulps(log)):  # a batch stays in the processor's cache
             state.add(records)
             for reader in others:
@@ -375,10 +383,20 @@ class RunState:
         walls = [*self.walls, *[record.wall for record in records]]
         self.walls = min(walls), max(walls)
         if not self.clock.has_begun:
-            self.clock.see(records[0])
+            self._begin(records)
+        if self._facts:
+            for record in records:
+                if record.kind not in _UNWEIGHED:
+                    self._facts.add(record)
         self.presence.unsettle()
         self.timings.add_all(records)
         return self.tally.add_all(records)
+
+    def _begin(self, records: Sequence[Record]) -> None:
+        self.clock.see(records[0])
+        if not (self._facts or ids_in(self.log) or _summed_outcome(self.log)):
+            starts = (one.body.config for one in records if isinstance(one.body, schema.RunStarted))
+            self._facts = expected_facts(self.log, next(starts, {}) or stored_tables(self.log))
 
     def follow(self, record: Record) -> None:
         """Notes what a counted record says of its node's progress, scores and health."""
@@ -387,15 +405,12 @@ class RunState:
             self.history.add(record)
         if kind == "round_finished":  # the frequent kinds skip the slow `match`
             self.course.add(node, body, self.presence.now_s)
-            self.is_ending = False
             self._rounds[node] = body
             self._round_s = (record.wall - self._round_ends.get(node, record.wall)).total_seconds()
             self._round_ends[node] = record.wall
             self._busy_s[node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
         elif kind == "traffic":
-            if not body.sent.keys().isdisjoint(UNRECORDED):
-                count_sent(self._kinds, body)
-                self.other_bytes = sum(one.payload_bytes for one in self._unrecorded.values())
+            self.messages.add(node, body)
         elif kind not in VECTORS:
             self._add(record)
 
@@ -415,35 +430,33 @@ class RunState:
             case schema.NodeStopped():
                 self._stopped[node] = body
                 self._mirror(self.presence.state(node))
-            case schema.Averaged():
-                self.is_ending = True
+            case RunOutcome() if not node:
+                self._logged_outcome = msgspec.convert(record.to_dict(), RunOutcome)
             case schema.Agreed():
-                self._origins[node], self.is_ending = body.origin, True
+                self._origins[node] = body.origin
             case schema.Quality():
                 self.quality[node] = body
             case schema.Consensus():
+                last_round = max(self.course.by_round, default=body.round)
                 point = ConsensusPoint(
                     round=body.round,
                     iterations=body.iterations,
-                    time_s=record.time_s if self.history.is_virtual else None,
+                    time_s=record.time_s if self.clock.is_virtual else None,
                     g=body.g,
                     d=body.d,
-                    is_after=self.is_ending
-                    or body.round > max(self.course.by_round, default=body.round),
+                    is_after=self.history.is_ending or body.round > last_round,
                 )
                 self._consensus.append(point)
-            case schema.PeerLost():
-                self._lost.append(PeerEvent(node=node, peer=body.peer, reason=body.reason))
-            case schema.PeerRefused():
-                who = "refused them" if body.by == "us" else "refused by them"
-                reason = f"{who}: {body.reason}"
-                self._refused.append(PeerEvent(node=node, peer=body.peer, reason=reason))
+
+    @property
+    def has_matrix_coordinator(self) -> bool:
+        """Whether the coordinator is only lockstep's mixing matrix, which logs no life."""
+        is_unborn = COORDINATOR not in self.history.ends
+        return self.clock.is_lockstep and self.course.has_coordinator and is_unborn
 
     def _mirror(self, state: NodeState) -> None:
-        """Gives a worker's state to lockstep's coordinator, which is only a mixing matrix."""
-        is_matrix = self.clock.is_lockstep and COORDINATOR not in self.history.ends
-        traits = traits_of(self.history.settings.get("algorithm"))
-        if is_matrix and traits.has_coordinator and state != "dead":
+        """Gives a worker's state to a coordinator that has none of its own."""
+        if self.has_matrix_coordinator and state != "dead":
             self.presence.presume(COORDINATOR, state)
             self.presence.has_written(COORDINATOR)
 
@@ -451,7 +464,7 @@ class RunState:
     def payload_bytes(self) -> int:
         """The run's traffic, as far as it is known: all networks, images and feedback sent."""
         told = sum(one.other_bytes for one in self.presence.accounts.values())
-        return sum(link.bytes_sent for link in self.links()) + self.other_bytes + told
+        return sum(link.bytes_sent for link in self.links()) + self.messages.other_bytes + told
 
     def links(self) -> list[Edge]:
         """Returns what has crossed each link, by the logs, and by the accounts of other sites."""
@@ -460,13 +473,13 @@ class RunState:
     def traffic_text(self, sent_bytes: float) -> str:
         """Words the traffic of the nodes whose logs or accounts are there."""
         known, named = {*self.presence.logged, *self.presence.accounts}, self.tally.nodes()
-        if self.clock.is_virtual or self.clock.is_lockstep or known.issuperset(named):
+        if self.clock.is_simulated or known.issuperset(named):
             return traffic_text(sent_bytes, len({*known, *named} - {COORDINATOR}))
         return f"{bytes_text(sent_bytes)} sent by {names_text(known)}; the rest is unknown"
 
-    @property
-    def _unrecorded(self) -> dict[str, Tally]:
-        return {kind: self._kinds[kind] for kind in UNRECORDED if kind in self._kinds}
+    def kinds(self) -> dict[str, Tally]:
+        """Returns the messages that the logged nodes have sent, by kind."""
+        return self.messages.kinds(self.tally.kinds())
 
     def curves(self) -> Curves:
         """Returns the scores and the consensus distance over the run."""
@@ -510,17 +523,59 @@ class RunState:
         recorded_s = self.walls[-1].timestamp() if self.walls and not has_grown else math.inf
         running = processes_of(self.log)
         may_grow = is_live(self.log, now_s, recorded_s, self._round_s)
-        if "" in running and (self.clock.is_virtual or self.clock.is_lockstep):
+        busy = {node for node in self._round_ends if running.get(node, running.get(""))}
+        if "" in running and self.clock.is_simulated:
             running = {} if running[""] else dict.fromkeys(self.history.ends, False)
         at_s = self.clock.at_s(now_s) if may_grow else 0.0
         self.presence.settle(at_s, running, is_live=may_grow, is_over=False)
         if self.history.standing(is_live=may_grow) in ("finished", "stopped"):
             self.presence.settle(at_s, running, is_live=may_grow, is_over=True)
+        elif busy and not (self.clock.is_virtual or self.history.is_ending):
+            self.presence.settle_stuck([*self._overdue(busy, at_s)])
         return may_grow
+
+    def _overdue(self, busy: set[str], at_s: float) -> Iterator[str]:
+        """Yields those of the `busy` processes whose round takes very long without a cause."""
+        settings, presence = self.history.settings, self.presence
+        latest = {node: presence.changes(node)[-1] for node in presence.logged & {*presence.ends}}
+        if any(state in ("paused", "asleep", "suspect") for _, state in latest.values()):
+            return
+        changed_s = max((since_s for since_s, _ in latest.values()), default=0.0)
+        for node in busy & {COORDINATOR} or busy:  # a worker is not selected in every round
+            body, end = self._rounds[node], self._round_ends[node]
+            end = self.walls[-1] if self.clock.is_lockstep else end  # no node can fall behind
+            has_more = body.iterations < (figure_in(settings, "iterations") or math.inf)
+            has_time = (body.used_s or 0) < (60 * figure_in(settings, "minutes") or math.inf)
+            idle_s = at_s - max(changed_s, self.clock.at_s(end.timestamp()))
+            limit_s = max(
+                STUCK_S, STUCK_ROUNDS * (self.timings.nodes[node].round_s or self._round_s)
+            )
+            if has_more and has_time and idle_s > limit_s and presence.state(node) == "up":
+                yield node
 
     def outcome(self) -> RunOutcome | None:
         """Returns how the run has ended; `None` while it runs, or if its log breaks off."""
-        return outcome_of(self.log, self.history)
+        log = self.log
+        outcome = _summed_outcome(log) or self._assessed()
+        if outcome and isinstance(log, RunDirectory) and withdrawn(log):  # that changes the weights
+            outcome = replace(outcome, fingerprint=None, confirmed=[])
+        return outcome and with_names(outcome, {node: name for name, node in ids_in(log).items()})
+
+    def _assessed(self) -> RunOutcome | None:
+        log, history = self.log, self.history
+        summary = result_of(log) if is_summed_up(log) else {}
+        is_over = summary or history.standing(is_live=True) in ("finished", "stopped")
+        if not (is_over and self._records):
+            return None
+        if self._facts is None:
+            return outcome_of(
+                RunDirectory(log.path) if isinstance(log, RunDirectory) else Path(log)
+            )
+        facts, diverged = copy(self._facts), history.diverged - history.hostile
+        facts.problems = [schema.Problem(code="diverged", nodes=[node]) for node in diverged]
+        with suppress(msgspec.ValidationError):
+            add_summary(facts, summary)
+        return self._logged_outcome or assess(facts)
 
     def summary(self, outcome: RunOutcome | None = None) -> RunSummary:
         """Returns the summary of a run that has ended with `outcome`, if that is given."""
@@ -554,15 +609,12 @@ class RunState:
             copies=tally.copies,
             payload_bytes=self.payload_bytes,
             traffic=self.traffic_text(self.payload_bytes),
-            unrecorded=self._unrecorded,
+            unrecorded={kind: one for kind, one in self.kinds().items() if kind in UNRECORDED},
             on_way=loose.on_way,
             held=loose.held,
             elsewhere=loose.elsewhere,
             unaccounted=loose.unaccounted,
-            peers_lost=self._lost,
-            peers_refused=self._refused,
             troubled=self.troubles.nodes(),
-            faults=len(self.troubles.outages),
             outages=self.troubles.outages,
             scorer=scorer_of(history.settings),
             scores=score_statistics(
@@ -580,7 +632,7 @@ class RunState:
             outcome=outcome,
             metrics=history.task_metrics(),
             diagnosis=self.diagnosis(),
-            ranks_by_all=not history.comparability.obstacle(history.counted(), of_all=True),
+            ranks_by_all=not history.obstacle(history.counted(), of_all=True),
             advice=self.advice(verdict, [*warnings, *apart_findings(result)]),
         )
 
@@ -594,29 +646,19 @@ class RunState:
         presence, nodes = self.presence, []
         latest = self.history.scores()
         for row in self.tally.node_traffic(presence.accounts.values()):
-            node = NodeSummary(
-                node=row.node,
-                state=presence.state(row.node),
-                traffic=row,
-                busy_s=self._busy_s[row.node],
-            )
+            state, busy_s = presence.state(row.node), self._busy_s[row.node]
+            node = NodeSummary(node=row.node, state=state, traffic=row, busy_s=busy_s)
             if account := presence.accounts.get(row.node):
-                node.source, node.rounds, node.iterations = (
-                    "account",
-                    account.round,
-                    account.iterations,
-                )
+                node.source = "account"
+                node.rounds, node.iterations = account.round, account.iterations
             elif row.node not in presence.logged and row.node not in self.tally.writers:
                 node.source = "peers"
             if (finished := self._rounds.get(row.node)) is not None:
                 node.rounds, node.iterations = finished.round, finished.iterations
                 node.loss_d, node.loss_g = finished.loss_d, finished.loss_g
             if (stop := self._stopped.get(row.node)) is not None:
-                node.stopped, node.rounds, node.iterations = (
-                    stop.reason,
-                    stop.rounds,
-                    stop.iterations,
-                )
+                node.stopped = stop.reason
+                node.rounds, node.iterations = stop.rounds, stop.iterations
             if node.state == "dead":
                 node.stopped = "crash"
             if (scores := latest.get(row.node)) is not None:

@@ -14,8 +14,8 @@ from p2pgan.config.run import ENDLESS, RunConfig
 from p2pgan.config.toml import common_settings, config_from, told_settings
 from p2pgan.errors import P2PGanError
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.traffic import measure
 from p2pgan.sim.lockstep import time_limit
+from p2pgan.views.summary import RunState
 from tools.defaults import best_settings
 
 SMALL = "-n 2 --exchange-every 5 --batch-size 8 --set score.samples=16 --no-pictures --out run"
@@ -117,7 +117,7 @@ def test_no_view_shows_the_cap_and_a_resume_extends_the_total(algorithm):
 @pytest.mark.slow
 def test_traffic_counts_the_rounds_that_a_timed_run_has_made():
     said(f"{VIRTUAL} --minutes 2 --set virtual.latency_s=3")
-    rounds = max(measure(RunDirectory.open(Path("run"))).rounds.values())
+    rounds = max(one.rounds for one in RunState.read(RunDirectory.open(Path("run"))).nodes())
     assert rounds < summary()["iterations"] / 5
     assert json.loads(said("logs traffic run --json"))["communication"]["among_workers"] == rounds
 

@@ -27,7 +27,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped
 from p2pgan.record.writer import RecordWriter
 from p2pgan.types import Role
-from p2pgan.views.summary import unaccounted
+from p2pgan.views.summary import summarise
 from tests.cli.overlays import overlay_file
 from tests.daemon.forked import Forked
 from tests.ports import free_addresses, free_port
@@ -98,7 +98,7 @@ def test_two_terminals_share_a_run(two, terminal, tmp_path):
     assert a.wait(DEADLINE_S) == 0
     os.kill(b.pid, signal.SIGINT)
     assert b.wait(DEADLINE_S) == 0, "stopped in good order"
-    assert unaccounted(RunDirectory(out)) == []
+    assert summarise(RunDirectory(out)).unaccounted == []
     assert (out / "nodes" / "A" / "checkpoint.safetensors").is_file()
     gone = p2pgan("status", "--run", str(out))
     assert isinstance(gone.exception, P2PGanError)

@@ -18,7 +18,7 @@ from p2pgan.errors import P2PGanError
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import NodeStarted, NodeStopped
 from p2pgan.results.saved import Run
-from p2pgan.views.summary import unaccounted
+from p2pgan.views.summary import summarise
 
 pytestmark = pytest.mark.slow
 
@@ -66,7 +66,7 @@ def test_one_json_document_and_nothing_else_on_stdout(tmp_path):
     summary = json.loads(done.stdout)
     assert (summary["algorithm"], summary["nodes"], summary["iterations"]) == ("gossip-ind", 3, 60)
     assert summary == json.loads((tmp_path / "run" / "summary.json").read_text())
-    assert unaccounted(RunDirectory(tmp_path / "run")) == []
+    assert summarise(RunDirectory(tmp_path / "run")).unaccounted == []
     assert (tmp_path / "run" / "pictures" / "samples.png").is_file()
     sent = [r for r in records_of(RunDirectory(tmp_path / "run")) if r.kind == "vector_sent"]
     assert {tuple(r.body.nets) for r in sent if r.body.round <= summary["rounds"]} == {
@@ -100,7 +100,7 @@ def test_ctrl_c_stops_all_saves_all_and_leaves_nobody(tmp_path):
 
 def check_interrupted(out, nodes):
     directory = RunDirectory(out)
-    assert unaccounted(directory) == []
+    assert summarise(directory).unaccounted == []
     started = [r.body.pid for r in records_of(directory) if isinstance(r.body, NodeStarted)]
     stopped = [r for r in records_of(directory) if isinstance(r.body, NodeStopped)]
     assert len(started) == len(stopped) == nodes

@@ -32,7 +32,7 @@ from p2pgan.record.schema import (
     VectorMixed,
 )
 from p2pgan.results.saved import Run
-from p2pgan.views.summary import unaccounted
+from p2pgan.views.summary import summarise
 from tests.daemon.forked import node_start
 from tests.daemon.logs import bodies, is_gone, kill, pid_of
 from tests.node.seats import seat_of
@@ -107,7 +107,7 @@ def test_a_run_ends_well_and_its_generator_is_the_coordinator_s(tmp_path, algori
     summary = outcome.summary
     assert (summary["nodes"], summary["iterations"], summary["rounds"]) == (4, 60, 3)
     assert {body.reason for body in bodies(out, NodeStopped)} == {"finished"}
-    assert unaccounted(RunDirectory(out)) == []
+    assert summarise(RunDirectory(out)).unaccounted == []
     assert [body.iterations for body in bodies(out, Scores)] == [60]
     assert len(bodies(out, Scores, HUB)) == 1
     assert summary["scores"]["fid"]["std"] == 0

@@ -10,6 +10,7 @@ from p2pgan.mixing import own
 from p2pgan.mixing.own import Algorithm, Exchange, Rule
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.results.saved import Run
+from p2pgan.views.summary import RunState
 from p2pgan.views.vectors.mixing import mixing_of
 
 BRIEF = {"nodes": 4, "iterations": 6, "exchange_every": 2, "score": {"samples": 20, "every": 0}}
@@ -59,7 +60,7 @@ def test_gossip_written_by_a_user_is_gossip(clock, name):
     found, wanted = ([r.body.weight for r in records(run, "vector_mixed")] for run in runs)
     assert sorted(found) == pytest.approx(sorted(wanted), abs=1e-4)
     assert found
-    assert len(mixing_of(RunDirectory.open(runs[0].path))) == 1 + mine.apart
+    assert len(mixing_of(RunState.read(RunDirectory.open(runs[0].path)))) == 1 + mine.apart
 
 
 @pytest.mark.slow
@@ -74,7 +75,7 @@ def test_a_mixer_gets_the_vectors_from_before_the_exchange_even_if_it_changes_th
     wanted = [before[[i - 1, i, (i + 1) % 4]].amax(0) for i in range(4)]
     assert torch.equal(generators(run), torch.stack(wanted))
     with pytest.raises(p2pgan.RecordError, match="cannot analyze"):
-        mixing_of(RunDirectory.open(run.path))
+        mixing_of(RunState.read(RunDirectory.open(run.path)))
 
 
 @pytest.mark.slow

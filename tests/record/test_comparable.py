@@ -4,9 +4,9 @@ import numpy as np
 import pytest
 
 from p2pgan.config.scorers import FEW_TESTS, Uncertainty
-from p2pgan.record.history import RunHistory
+from p2pgan.record.history import BY_CHANCE, RunHistory
 from p2pgan.record.schema import NodeStarted, NodeStopped, RunStarted, Scores
-from p2pgan.record.scores import BY_CHANCE, mean_margin, stand_apart, with_standing
+from p2pgan.record.scores import mean_margin, stand_apart, with_standing
 
 
 def scores(fid, margin, margin_all=None, **more):

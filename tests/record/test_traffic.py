@@ -4,6 +4,7 @@ from typing import get_args
 
 import pytest
 
+from p2pgan.cli.log_details import cut_off, extent_of
 from p2pgan.protocol.messages import Purpose
 from p2pgan.record.schema import (
     NodeStarted,
@@ -20,9 +21,9 @@ from p2pgan.record.traffic import (
     compared,
     directions_of,
     kinds_table,
-    measure,
     vectors_of,
 )
+from p2pgan.views.summary import RunState
 
 
 def sent(peer, size, exchange, purpose=None):
@@ -48,7 +49,7 @@ def measured(tmp_path, write):
     def of(*lines):
         path = tmp_path / "events.jsonl"
         write(path, lines)
-        return measure(path)
+        return RunState.read(path)
 
     return of
 
@@ -60,14 +61,14 @@ def test_records_of_traffic_add_up_over_nodes_and_rounds(measured):
         ("0", told(feedback=(2, 100, 120), move=(1, 70, 75))),
         ("1", told(feedback=(2, 100, 120), hello=(1, 0, 30))),
     )
-    assert found.kinds == {
+    assert found.kinds() == {
         "batches": Tally(messages=7, payload_bytes=700, bytes=770),
         "feedback": Tally(messages=4, payload_bytes=200, bytes=240),
         "move": Tally(messages=1, payload_bytes=70, bytes=75),
         "hello": Tally(messages=3, payload_bytes=0, bytes=90),
     }
-    assert list(found.kinds) == ["batches", "feedback", "move", "hello"], "vectors first"
-    assert found.is_networked
+    assert list(found.kinds()) == ["batches", "feedback", "move", "hello"], "vectors first"
+    assert extent_of(found).is_networked
 
 
 def test_a_node_that_tells_its_traffic_is_not_counted_twice(measured):
@@ -77,7 +78,7 @@ def test_a_node_that_tells_its_traffic_is_not_counted_twice(measured):
         ("a", told(mix=(1, 50, 55))),
         ("b", sent("a", 50, "x2")),
     )
-    assert found.kinds == {"mix": Tally(messages=2, payload_bytes=100, bytes=None)}
+    assert found.kinds() == {"mix": Tally(messages=2, payload_bytes=100, bytes=105)}
 
 
 def test_vectors_without_a_purpose_are_told_apart_by_their_ends(measured):
@@ -87,9 +88,9 @@ def test_vectors_without_a_purpose_are_told_apart_by_their_ends(measured):
         ("0", sent("1", 40, "e3")),
         ("0", sent("1", 80, "e4", "judge")),
     )
-    sizes = {kind: tally.payload_bytes for kind, tally in found.kinds.items()}
+    sizes = {kind: tally.payload_bytes for kind, tally in found.kinds().items()}
     assert sizes == {"update": 10, "model": 20, "mix": 40, "judge": 80}
-    assert not found.is_networked
+    assert not extent_of(found).is_networked
 
 
 def test_it_says_how_far_the_run_came_and_how_it_was_configured(measured):
@@ -100,9 +101,9 @@ def test_it_says_how_far_the_run_came_and_how_it_was_configured(measured):
         ("1", RoundFinished(round=1, iterations=20)),
         ("1", NodeStopped(reason="finished", iterations=33, rounds=2)),
     )
-    assert found.rounds == {"0": 2, "1": 2}
-    assert found.iterations == 40
-    assert found.config == {"seed": 3}
+    assert extent_of(found).rounds == {"0": 2, "1": 2}
+    assert extent_of(found).iterations == 40
+    assert found.history.settings == {"seed": 3}
 
 
 def test_the_coordinator_says_how_far_the_run_came(measured):
@@ -110,7 +111,7 @@ def test_the_coordinator_says_how_far_the_run_came(measured):
         ("coordinator", RoundFinished(round=2, iterations=40)),
         ("0", RoundFinished(round=3, iterations=60)),
     )
-    assert found.iterations == 40
+    assert extent_of(found).iterations == 40
 
 
 def test_who_was_killed_and_started_again_is_named(measured):
@@ -127,7 +128,7 @@ def test_who_was_killed_and_started_again_is_named(measured):
         ("coordinator", NodeStarted()),
         ("1", NodeStarted()),
     )
-    assert found.cut_off == {"coordinator"}
+    assert cut_off(found) == ["coordinator"]
 
 
 def test_measured_beside_predicted():

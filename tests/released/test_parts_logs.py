@@ -10,6 +10,7 @@ import pytest
 from p2pgan.errors import RecordError
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.views.report.page import report
+from p2pgan.views.summary import RunState
 from p2pgan.views.vectors.mixing import mixing_of
 from tests.docs.terminal import p2pgan
 
@@ -39,7 +40,7 @@ def test_no_view_derives_a_figure_from_the_weights(run):
     merges = said(f"logs tail {run} --kind vector_mixed --last 0").splitlines()
     assert not any("weight" in line for line in merges if "mixed G" in line)
     with pytest.raises(RecordError, match="without averaging"):
-        mixing_of(directory)
+        mixing_of(RunState.read(directory))
 
 
 NAMED = [

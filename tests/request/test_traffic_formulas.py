@@ -2,6 +2,7 @@
 
 import pytest
 
+from p2pgan.cli.log_details import extent_of
 from p2pgan.config.exchange import (
     CodecConfig,
     ExchangeConfig,
@@ -15,9 +16,10 @@ from p2pgan.config.training import JudgesConfig, ReplayConfig, ScoreConfig, Trai
 from p2pgan.gan.md_gan import kept_values
 from p2pgan.mixing.secure_keys import SECRET_BYTES
 from p2pgan.mixing.secure_sum import INTRODUCTION_BYTES, PLACE_BYTES, SEALED_BYTES, most_bytes
-from p2pgan.record.traffic import Prediction, measure
+from p2pgan.record.traffic import Prediction
 from p2pgan.request.traffic_formulas import Communication, RunExtent, communication, predict
 from p2pgan.sim.lockstep.run import simulate
+from p2pgan.views.summary import RunState
 
 G, D = 28_992, 24_961
 """Values of `mlp-digits`."""
@@ -245,13 +247,11 @@ def test_a_simulated_run_sends_what_is_predicted(algorithm, settings, tmp_path):
         score=ScoreConfig(every=0, samples=10),
     )
     finished = simulate(asked, tmp_path, tmp_path / "run", lambda simulation: None)
-    measured = measure(finished.directory)
-    resolved = config_from(measured.config, at="log")
-    how_far = RunExtent(
-        iterations=measured.iterations, rounds=measured.rounds, is_networked=measured.is_networked
-    )
+    measured = RunState.read(finished.directory)
+    resolved = config_from(measured.history.settings, at="log")
+    how_far = extent_of(measured)
     predicted = predict(resolved, how_far)
-    found = {kind: (t.messages, t.payload_bytes) for kind, t in measured.kinds.items()}
+    found = {kind: (t.messages, t.payload_bytes) for kind, t in measured.kinds().items()}
     assert found == {kind: (p.messages, p.payload_bytes) for kind, p in predicted.items()}
     told = finished.summary["traffic"]["kinds"]
     assert {kind: (row["messages"], row["payload_bytes"]) for kind, row in told.items()} == found

@@ -3,6 +3,7 @@
 import pytest
 import torch
 
+from p2pgan.cli.log_details import extent_of
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, read_settings
@@ -15,10 +16,10 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.record.reader import read
 from p2pgan.record.schema import VectorMixed, VectorSent
-from p2pgan.record.traffic import measure
 from p2pgan.request.traffic_formulas import RunExtent, predict
 from p2pgan.sim.parallel.workers import WorkerPool
 from p2pgan.types import NETS
+from p2pgan.views.summary import RunState
 from tests.node.seats import seat_of
 
 pytestmark = pytest.mark.slow
@@ -44,10 +45,10 @@ def test_images_are_sent_once_nodes_have_trained_alone(simulated):
     assert sorted(body.round for body in sent) == [2] * 3 + [3] * 3 + [4] * 3
     assert {(tuple(body.nets), body.purpose) for body in sent} == {((), "images")}
     assert sum(isinstance(body, VectorMixed) for body in bodies) == len(sent)
-    measured = measure(finished.directory)
+    measured = RunState.read(finished.directory)
     config = config_from(read_settings(finished.directory.run_toml), at="run")
-    made = RunExtent(iterations=40, rounds=measured.rounds, is_networked=False)
-    predicted, tally = predict(config, made)["images"], measured.kinds["images"]
+    made = RunExtent(iterations=40, rounds=extent_of(measured).rounds, is_networked=False)
+    predicted, tally = predict(config, made)["images"], measured.kinds()["images"]
     assert (tally.messages, tally.payload_bytes) == (predicted.messages, predicted.payload_bytes)
 
 

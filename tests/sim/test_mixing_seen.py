@@ -13,6 +13,7 @@ from p2pgan.mixing.averaging import MixingMatrix
 from p2pgan.sim.lockstep.exchange import NodewiseExchange
 from p2pgan.sim.parallel.ranks import RankNodes
 from p2pgan.types import NETS
+from p2pgan.views.summary import RunState
 from p2pgan.views.vectors.mixing import TRAINING, mixing_of
 
 pytestmark = pytest.mark.slow
@@ -67,7 +68,11 @@ def test_the_matrix_of_the_log_is_the_one_that_was_used(simulated, used, algorit
     finished = simulated(algorithm=algorithm, **COMMON | settings)
     assert len(used) == (0 if algorithm == "standalone" else 2 * ROUNDS)
     for window in (TRAINING, range(3, 6)):
-        seen = {net: group for group in mixing_of(finished.directory, window) for net in group.nets}
+        seen = {
+            net: group
+            for group in mixing_of(RunState.read(finished.directory), window)
+            for net in group.nets
+        }
         for place, net in enumerate(NETS):
             matrices = used[place::2][window.start - 1 : window.stop - 1]
             product = reduce(lambda w, later: later @ w, matrices, np.eye(NODES))
@@ -87,7 +92,7 @@ def test_weights_that_depend_on_the_networks_are_those_of_the_log(simulated, mon
     robust = RobustConfig(generator="clipped-gossip:0.1")
     finished = simulated(algorithm="gossip-ind", robust=robust, **COMMON)
     assert 0 < found[0][0].min(where=found[0][0] > 0, initial=1) < 0.5, "some vector was clipped"
-    for place, group in enumerate(mixing_of(finished.directory)):
+    for place, group in enumerate(mixing_of(RunState.read(finished.directory))):
         product = reduce(lambda w, later: later @ w, found[place::2])
         np.testing.assert_allclose(group.w_NN, product, rtol=0, atol=1e-12)
         assert group.notes == ["weights depended on the networks"]

@@ -11,7 +11,7 @@ import pytest
 from p2pgan.errors import RecordError
 from p2pgan.record.rundir import RunDirectory, records_of, skimmed
 from p2pgan.views.report.page import report
-from p2pgan.views.summary import summarise
+from p2pgan.views.summary import RunState, summarise
 from p2pgan.views.vectors.mixing import mixing_of
 
 RELEASED = Path(__file__).parents[1] / "released"
@@ -43,7 +43,7 @@ def test_the_log_of_a_study_reads_as_that_of_one_daemon(release, vectors, tmp_pa
     assert not summary.diagnosis.findings
     assert "Finished" in report(run, datetime.now(UTC), {})
     with pytest.raises(RecordError, match="without averaging"):
-        mixing_of(run)
+        mixing_of(RunState.read(run))
 
 
 @pytest.mark.slow

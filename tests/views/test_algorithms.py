@@ -6,6 +6,7 @@ import p2pgan
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.views.algorithms import LOG_TRAITS, traits_of
+from p2pgan.views.summary import RunState
 from p2pgan.views.vectors.mixing import mixing_of
 
 
@@ -34,6 +35,6 @@ def test_the_log_tells_the_groups_of_a_new_row(bundles, monkeypatch, tmp_path):
         exchange={"fixed_points": False}, score={"every": 0, "samples": 20, "final_samples": 0},
         progress=False,
     )  # fmt: skip
-    found = mixing_of(RunDirectory(run.path))
+    found = mixing_of(RunState.read(RunDirectory(run.path)))
     assert tuple(one.nets for one in found) == bundles
     assert all(one.gap > 0.1 for one in found)

@@ -14,7 +14,7 @@ from p2pgan.views.diagnosis.findings import Diagnosis, Finding
 from p2pgan.views.diagnosis.links import MeasuredLink
 from p2pgan.views.exports.graph import graph_of
 from p2pgan.views.report.page import report
-from p2pgan.views.summary import summarise
+from p2pgan.views.summary import RunState, summarise
 from p2pgan.views.terminal.overview import summary_text
 from p2pgan.views.vectors.mixing import mixing_of
 from tests.docs.terminal import done
@@ -194,7 +194,9 @@ def test_a_site_whose_networks_come_far_too_late_has_almost_no_share(tmp_path, s
 def test_the_shares_are_near_those_of_the_replayed_mixing(tmp_path):
     run = play(scene("ab ac ad de", **PUSHES), tmp_path)
     shares = [site.share for site in summarise(run).diagnosis.sites]
-    assert shares == pytest.approx(mixing_of(run)[0].influence_NN.mean(0).tolist(), abs=0.06)
+    assert shares == pytest.approx(
+        mixing_of(RunState.read(run))[0].influence_NN.mean(0).tolist(), abs=0.06
+    )
 
 
 @pytest.mark.parametrize(

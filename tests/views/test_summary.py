@@ -32,8 +32,8 @@ from p2pgan.record.scores import (
     score_statistics,
     spread,
 )
-from p2pgan.record.traffic import measure, traffic
-from p2pgan.views.summary import summarise, unaccounted
+from p2pgan.record.traffic import traffic
+from p2pgan.views.summary import RunState, summarise
 
 
 def warned(summary):
@@ -123,10 +123,8 @@ def test_last_scores_of_nodes_that_are_not_scored_together(run, lines, write):
 
 def test_peers_lost_and_refused(run):
     summary = summarise(run)
-    assert [(e.node, e.peer, e.reason) for e in summary.peers_lost] == [("b", "c", "silent")]
-    assert [(e.node, e.peer, e.reason) for e in summary.peers_refused] == [
-        ("a", "z", "refused them: another run")
-    ]
+    assert [(one.node, one.lost_by) for one in summary.troubled] == [("c", ["b"])]
+    assert "`a` refused `z`: another run" in summary.warnings
 
 
 def test_who_has_died_is_not_blamed_for_hearing_nothing(tmp_path, write):
@@ -179,8 +177,7 @@ def test_a_vector_without_an_end_is_warned_of(run, lines, write):
     run.events.unlink()
     write(run.events, [*lines, ("b", stopped)])
     assert warned(summarise(run))[0] == ("unaccounted", [])
-    assert [sent.exchange for sent in unaccounted(run)] == ["b2"]
-    assert summarise(run).unaccounted == unaccounted(run)
+    assert [sent.exchange for sent in summarise(run).unaccounted] == ["b2"]
 
 
 def test_daemons_logs_are_one_run(run, lines, write):
@@ -369,11 +366,11 @@ def test_a_last_step_of_all_is_nothing_to_warn_of(tmp_path, write):
 def test_a_log_without_configuration_takes_that_of_its_directory(run):
     log = run.events.read_text(encoding="utf-8").splitlines(keepends=True)
     run.events.write_text("".join(line for line in log if '"run_started"' not in line))
-    assert measure(run).config == {"algorithm": "fl-gan"}
+    assert RunState.read(run).history.settings == {"algorithm": "fl-gan"}
 
 
 def test_a_run_of_gossip_is_what_its_vectors_are(run):
-    assert measure(run).kinds == {"mix": Tally(messages=5, payload_bytes=440)}
+    assert RunState.read(run).kinds() == {"mix": Tally(messages=5, payload_bytes=440)}
 
 
 @pytest.mark.slow

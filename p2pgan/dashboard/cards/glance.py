@@ -1,8 +1,7 @@
 """The status strip and the diagnosis: whether a run learns, and what is in its way."""
 
 import math
-import time
-from collections.abc import Callable, Container
+from collections.abc import Container
 from functools import cached_property
 from typing import Any, Final
 
@@ -24,12 +23,6 @@ Mask = npt.NDArray[np.bool_]
 
 _SITES_MAX: Final = 200
 _OUTAGES_MAX: Final = 500
-
-STUCK_ROUNDS: Final = 10
-"""A node is stuck after this many of its round times without finishing a round."""
-
-STUCK_S: Final = 60.0
-"""In real time it must also be silent this long, since scoring and saving take time."""
 
 
 class Glance(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,12 +74,12 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     outcome: RunOutcome | None = None
 
 
-def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = time.time) -> Glance:
+def glance(run: WatchedRun, at_s: float | None) -> Glance:
     """Returns a run's progress, scores and problems as of `at_s` seconds after it began.
 
-    With `at_s=None` it returns the current status; `clock` gives the current Unix time.
+    With `at_s=None` it returns the current status.
     """
-    look = _Look(run, at_s, clock())
+    look = _Look(run, at_s, run.clock())
     verdict = look.verdict
     time_text, time_note = look.times()
     return Glance(
@@ -102,7 +95,7 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         time_note=time_note,
         traffic=run.whole.traffic_text(look.payload_bytes),
         trend=verdict.trend,
-        verdict="No networks trained" if run.timeline.is_stand_in else verdict.title,
+        verdict=verdict.title,
         tone=verdict.tone,
         fid=verdict.fid.mean if verdict.fid and math.isfinite(verdict.fid.mean) else None,
         margin=verdict.margin,
@@ -140,11 +133,11 @@ class _Look:
         self._states = np.array(timeline.states(end), dtype=object)
         self._diverged = timeline.divergences.latest(end, count)["diverged"]
         self._costs = timeline.costs.between(0, end)[-1:]
-        self.is_shared = timeline.traits.has_coordinator
+        self.is_shared = timeline.state.course.has_coordinator
         self.summary = result_of(run.log)
         real_fid = figure_in(self.summary, "real", "fid")
         self.verdict = timeline.verdict(end, is_live=run.is_live, real_fid=real_fid)
-        self.outcome = run.outcome if self._is_last else None
+        self.outcome = timeline.state.outcome() if self._is_last else None
         has_died = bool(self._are("dead").any())
         self.standing, self.title = status_and_title(self.verdict, self.outcome, has_died=has_died)
         if not end and (timeline.count or run.is_live):
@@ -188,30 +181,14 @@ class _Look:
         return hub if hub.any() else pacers
 
     @cached_property
-    def _stuck(self) -> Mask:
-        """The nodes that report a hang, or whose round takes very long without a known cause."""
-        rounds, clock = self._rounds, self._timeline.clock
-        if self.standing != "running" or self._are("paused", "asleep").any():
-            return self._are("degraded")
-        since_s = np.full(len(rounds), 0.0 if clock.is_virtual else self._silent_s)
-        if not clock.is_lockstep:  # in lockstep, no node can fall behind
-            changes = map(self._timeline.state.presence.changes, self.ids)
-            turned_s = [max([0, *(s for s, _ in own if s <= self.at_s)]) for own in changes]
-            since_s += self.at_s - np.maximum(rounds["at_s"], turned_s)
-        limit_s = np.maximum(STUCK_ROUNDS * rounds["round_s"], 0 if clock.is_virtual else STUCK_S)
-        has_more = (rounds["iterations"] < self.total) | (self._used_s < self._limit_s)
-        is_late: Mask = self._pacers & self._are("up") & has_more & (since_s > limit_s)
-        return self._are("degraded") | is_late
-
-    @cached_property
     def troubles(self) -> dict[str, list[str]]:
         # A stop is a trouble only if other nodes go on or have finished.
-        has_others = self._are("up", "finished").any() and not self._duration_s
+        has_others = self._are("up", "finished").any() and not self._timeline.history.cut_s
         masks = {
             "dead": self._are("dead"),
             "stopped": self._are("stopped") & self._among(self._timeline.history.ends) & has_others,
             "diverged": self._diverged & ~self._among(self._timeline.history.hostile),
-            "stuck": self._stuck,
+            "stuck": self._are("degraded"),
             **{state: self._are(state) for state in ("suspect", "asleep", "paused", "waiting")},
         }
         return {name: self.ids[mask].tolist() for name, mask in masks.items() if mask.any()}
@@ -241,15 +218,6 @@ class _Look:
             total = min(total, self._planned() or total)  # a time limit may have shortened the run
         return int(total) if total >= self.iterations else 0
 
-    @property
-    def _duration_s(self) -> float:
-        timeline = self._timeline
-        return (
-            figure_in(timeline.history.settings, "virtual", "duration_s")
-            if timeline.clock.is_virtual
-            else 0
-        )
-
     @cached_property
     def _limit_s(self) -> float:
         """The run's time limit, which a resume may have raised, or 0 if it has none."""
@@ -266,7 +234,7 @@ class _Look:
     def share(self) -> float:
         parts = (
             (self.iterations, self.total),
-            (self.at_s, self._duration_s),
+            (self.at_s, self._timeline.history.cut_s),
             (self._used_s, self._limit_s),
         )
         return min(max((done / whole for done, whole in parts if whole), default=0.0), 1.0)
@@ -295,7 +263,7 @@ class _Look:
             return time_left_s(self.share, 1, self.spent_s)
         if self._limit_s:
             return max(0.0, self._limit_s - self._used_s)
-        rounds = self._rounds[self._pacers & ~self._stuck]
+        rounds = self._rounds[self._pacers]
         each_s = [
             time_left_s(done - first, self.total - first, spent_s)
             for done, first, spent_s in rounds[["iterations", "first", "spent_s"]].tolist()

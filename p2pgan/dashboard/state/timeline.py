@@ -168,11 +168,11 @@ class Timeline:
         """Messages that are only counted; `kind` is an index into `COUNTED`."""
         self.rounds = Rows(
             **dict.fromkeys(("node", "round", "iterations", "first"), "i4"),
-            **dict.fromkeys(("loss_d", "loss_g", "at_s", "spent_s", "round_s", "used_s"), "f4"),
+            **dict.fromkeys(("loss_d", "loss_g", "spent_s", "used_s"), "f4"),
         )
         """A row per finished round. `first` is the iteration count after the node's first round
-        since it started, `spent_s` the time since then, and `round_s` the mean time of a round.
-        `used_s` is what has passed of the run's time limit."""
+        since it started, and `spent_s` the time since then. `used_s` is
+        what has passed of the run's time limit."""
         self.scores = Rows(node="i4", fid="f8", ms="f8", scored="f8")
         """A row per score. `scored` is the iteration count at which it was taken."""
         self.divergences = Rows(node="i4", diverged="?")
@@ -202,8 +202,8 @@ class Timeline:
         ]
         """Past verdicts of the live run, each with the record count from which it holds."""
         self._unjudged = self._judged_in_all = 0
-        self._first_rounds: dict[str, tuple[int, int, float]] = {}
-        """The round, iterations and time of each node's first round since it started."""
+        self._first_rounds: dict[str, tuple[int, float]] = {}
+        """The iterations and the time of each node's first round since it started."""
         self._diverged: set[str] = set()
         self._handlers = self._handlers_by_kind()
         if overlay is not None:
@@ -222,12 +222,6 @@ class Timeline:
     def nodes(self) -> list[str]:
         """The node ids in order of first appearance; a node's index is its position here."""
         return list(self._index)
-
-    @property
-    def is_stand_in(self) -> bool:
-        """Whether the run only tests the protocol, without training networks."""
-        virtual = self.history.settings.get("virtual") if self.clock.is_virtual else None
-        return isinstance(virtual, dict) and virtual.get("train", "networks") != "networks"
 
     def index(self, node: str) -> int | None:
         """Returns the index of a node; `None` if unknown."""
@@ -291,14 +285,14 @@ class Timeline:
         if kind in VECTORS:
             self._vector(kind, node, record.body, drop)
         else:
-            self.costs.add((self.count, history.spent_s, self.state.other_bytes))
+            self.costs.add((self.count, history.spent_s, self.state.messages.other_bytes))
             if (take := self._handlers.get(kind)) is not None:
                 take(node, record.body)
         if kind in OF_SCORES:
             self._scored(node)
         if (node in history.diverged) != (node in self._diverged):
             self._diverge(node)
-        self._unjudged += kind in OF_SCORES or kind == "peer_lost"
+        self._unjudged += kind in OF_SCORES or kind in ("peer_lost", "run_started")
         if node and node not in self._index and kind != "run_started":
             self._index.__missing__(node)
         if kind not in UNTOLD or self.chronicle.misses(node):
@@ -359,16 +353,15 @@ class Timeline:
         done = body.iterations
         if self.clock.is_lockstep:  # its coordinator may log no rounds
             done = self.state.course.iterations_of(body)
-        round_, done, at_s = _whole(body.round), _whole(done), self.end_s
-        first_round, first, first_s = self._first_rounds.setdefault(node, (round_, done, at_s))
-        round_s = (at_s - first_s) / (round_ - first_round) if round_ > first_round else _NAN
-        figures = *losses, at_s, at_s - first_s, round_s, _number(body.used_s)
+        round_, done = _whole(body.round), _whole(done)
+        first, first_s = self._first_rounds.setdefault(node, (done, self.end_s))
+        figures = *losses, self.end_s - first_s, _number(body.used_s)
         self.rounds.add((self.count, self._index[node], round_, done, first, *figures))
 
     def _account(self, _: str, body: schema.Account) -> None:
         if body.site in self.state.presence.accounts:
             progress = _whole(body.round), _whole(body.iterations), 0
-            self.rounds.add((self.count, self._index[body.site], *progress, *[_NAN] * 6))
+            self.rounds.add((self.count, self._index[body.site], *progress, *[_NAN] * 4))
 
     def _diverge(self, node: str) -> None:
         """Notes that a node has diverged, or has recovered."""
@@ -386,7 +379,7 @@ class Timeline:
         """
         has_generator = node == COORDINATOR or self.traits.workers_generate
         has_generator = has_generator and "d" in networks_of(self.scorer)
-        if has_generator and node not in self.samples and not self.is_stand_in:
+        if has_generator and node not in self.samples and not self.history.has_stand_ins:
             self._picture(node, body.iterations, is_sampled=False)
 
     def _picture(self, node: str, iterations: int, *, is_sampled: bool) -> None:
@@ -423,11 +416,7 @@ class Timeline:
             count=body.count,
             columns=body.columns,
         )
-        is_matrix = (
-            self.clock.is_lockstep
-            and COORDINATOR in self._index
-            and COORDINATOR not in self.history.ends
-        )
+        is_matrix = self.state.has_matrix_coordinator and COORDINATOR in self._index
         if is_matrix and COORDINATOR != node == next(iter(self.samples)):
             self._samples_saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
 

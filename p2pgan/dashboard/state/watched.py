@@ -30,14 +30,13 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
 from p2pgan.record.problems import with_names
 from p2pgan.record.rundir import GrowingLog, Log, RunDirectory, processes_of, retold
-from p2pgan.record.schema import Record, RunOutcome
+from p2pgan.record.schema import Record
 from p2pgan.stored.settings import current
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import as_used, edition_text, in_words, setup_of, stored_tables
 from p2pgan.views.diagnosis.findings import Finding
 from p2pgan.views.pictures import file_inside
 from p2pgan.views.site_names import named, shared_settings, site_names
-from p2pgan.views.stored_outcome import outcome_of
 from p2pgan.views.summary import RunState
 
 # --------------------------------------------------------------------------------------------------
@@ -146,7 +145,7 @@ class WatchedRun:
     """
 
     def __init__(self, name: str, log: Log, clock: Callable[[], float] = time.time) -> None:
-        self.name, self.log, self._clock = name, log, clock
+        self.name, self.log, self.clock = name, log, clock
         overlay = _overlay_of(log)
         self.timeline, self.places = Timeline(log, overlay), MapPositions(overlay)
         self.sites = self.timeline.chronicle.names = site_names(log)
@@ -159,30 +158,21 @@ class WatchedRun:
         self._failure: RecordError | None = None
         self._made = 0, curves(self.timeline, 0)
         """The number of records that the cached curves cover, and those curves."""
-        self._outcome: tuple[object, RunOutcome | None] = None, None
-        """The records and the summary that the latest assessment has seen, and its result."""
-
-    @property
-    def outcome(self) -> RunOutcome | None:
-        """How the run has ended, if it has. Ask only once it `has_ended`."""
-        summary = stamp_of(self.log.summary) if isinstance(self.log, RunDirectory) else ()
-        if self._outcome[0] != (seen := (self.timeline.count, summary)):
-            self._outcome = seen, outcome_of(self.log, self.timeline.history)
-        return self._outcome[1]
 
     def advice(self) -> list[Finding]:
         """Returns the summary's advice, with its warnings only once the run is over."""
         if not self.has_ended:
             return self.whole.advice(self.timeline.verdict(self.timeline.count))
-        return self.whole.summary(self.outcome and with_names(self.outcome, self.sites)).advice
+        outcome = self.timeline.state.outcome()
+        return self.whole.summary(outcome and with_names(outcome, self.sites)).advice
 
     @property
     def is_live(self) -> bool:
         """Whether the log may still grow. The nodes' states are brought up to date too."""
         has_grown = self._first_count is not None and self.timeline.count > self._first_count
         if self.sites:
-            self.whole.settle(self._clock(), has_grown=has_grown)
-        return self.timeline.state.settle(self._clock(), has_grown=has_grown)
+            self.whole.settle(self.clock(), has_grown=has_grown)
+        return self.timeline.state.settle(self.clock(), has_grown=has_grown)
 
     @property
     def has_ended(self) -> bool:

@@ -189,7 +189,11 @@ def split_findings(run: Evidence, causes: Sequence[Finding]) -> Iterator[Finding
         return
     cut = {link for cause in causes if cause.kind == "dead_link" for link in cause.links}
     absent = (name for cause in causes if cause.kind == "absent_node" for name in cause.nodes)
-    gone = [name for name in absent if run.share_of(absent_s(run, name)) > _MIXED_MIN]
+    gone = [  # the parts have mixed again through a node that came back
+        name
+        for name in absent
+        if run.share_of(absent_s(run, name)) > _MIXED_MIN and run.is_away_at_end(name)
+    ]
     parts = _parts(run, cut, gone)
     if len(parts) > 1:
         lacking = [
@@ -198,14 +202,17 @@ def split_findings(run: Evidence, causes: Sequence[Finding]) -> Iterator[Finding
         ]
         why = f"without {' and without '.join(lacking)}, " if lacking else ""
         groups = listed([f"({names_text(part, NAMED_MAX + 1)})" for part in parts])
+        remedy = "add a link between the parts"
+        if gone and not cut:
+            remedy = f"bring {nodes_text(gone)} back"
+        elif _are_linked(run, parts[0], gone):
+            remedy = "mend the links"
         yield Finding(
             kind="split",
             nodes=parts[0],
             what=f"{why}the overlay splits into parts that do not mix: {groups}",
             cost="while they are apart, each learns only its own sites' images",
-            remedy="mend the links"
-            if _are_linked(run, parts[0], gone)
-            else "add a link between the parts",
+            remedy=remedy,
             severity=min((cause.severity for cause in causes), default=1) if lacking else 1.0,
         )
     elif not (causes or run.unlogged):

@@ -2,21 +2,18 @@
 
 import math
 from collections.abc import Iterable
-from contextlib import suppress
 from functools import cached_property
 from statistics import median_low
 from typing import Final
-
-import msgspec
 
 from p2pgan.config.sites import DIALS_OUT
 from p2pgan.files import natural
 from p2pgan.record.history import RunHistory, figure_in
 from p2pgan.record.presence import Span
-from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.record.rundir import Log
 from p2pgan.record.schema import STATES_TOLD, Account, NodeState
 from p2pgan.types import COORDINATOR
-from p2pgan.views.algorithms import has_partial_views, traits_of
+from p2pgan.views.algorithms import StoredOverlay, has_partial_views, stored_overlay, traits_of
 from p2pgan.views.diagnosis.timings import (
     STALL_ROUNDS,
     STALL_S,
@@ -35,23 +32,6 @@ Pair = tuple[str, str]
 _NO_CONTACT: Final = LoggedPeer()
 
 
-class _Edge(msgspec.Struct):
-    source: str
-    target: str
-
-
-class _ListedSite(msgspec.Struct):
-    id: str
-    address: str | None = None
-
-
-class _OverlayEdges(msgspec.Struct):
-    """The edges in a run's `overlay.json`. Building its graph would take longer than a summary."""
-
-    edges: list[_Edge] = []
-    nodes: list[_ListedSite] = []
-
-
 def pair_of(one: str, other: str) -> Pair:
     return (one, other) if one <= other else (other, one)
 
@@ -68,7 +48,7 @@ class Evidence:
         self, log: Log, timings: Timings, history: RunHistory, tally: VectorTally, faulted: set[str]
     ) -> None:
         self._log, self.history, self.tally, self.gone = log, history, tally, history.gone
-        self.is_virtual, self.is_lockstep = history.is_virtual, history.clock.is_lockstep
+        self.is_virtual, self.is_lockstep = history.clock.is_virtual, history.clock.is_lockstep
         self.presence, self.faulted = history.presence, faulted
         """`faulted` has the nodes that a simulator has stopped or cut off."""
         self.nodes = {name: node for name, node in timings.nodes.items() if name}
@@ -94,11 +74,8 @@ class Evidence:
         return times.contacts.get(peer, _NO_CONTACT) if times else _NO_CONTACT
 
     @cached_property
-    def _overlay(self) -> _OverlayEdges:
-        with suppress(OSError, ValueError):
-            if isinstance(self._log, RunDirectory):
-                return msgspec.json.decode(self._log.overlay_json.read_bytes(), type=_OverlayEdges)
-        return _OverlayEdges()
+    def _overlay(self) -> StoredOverlay:
+        return stored_overlay(self._log)
 
     @cached_property
     def callers(self) -> set[str]:
@@ -236,6 +213,9 @@ class Evidence:
                 seen += without(lives, self.out_of_reach(witness, name))
             away[name] = without(watched, seen)
         return {name: common(away.get(name, ()), self.training) for name in self.neighbors}
+
+    def is_away_at_end(self, name: str) -> bool:
+        return any(to_s >= self.training[-1][1] for _, to_s in self.away[name][-1:])
 
     def _away_by(self, account: Account) -> list[Span]:
         """Returns when a site was away by its own account, or out of reach since."""

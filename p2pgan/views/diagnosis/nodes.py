@@ -167,17 +167,17 @@ def _paces(run: Evidence) -> tuple[dict[str, float], str]:
 
 def _slow_peers(run: Evidence) -> Iterator[Finding]:
     """Yields the slow nodes of a run of which only one node's log, or a few, are there."""
-    if not (run.unlogged and run.round_s) or run.duration_s <= _ROUNDS_MIN * max(
-        run.round_s, run.noise_s
-    ):
+    least_s = _ROUNDS_MIN * max(run.round_s, run.noise_s)
+    if not (run.unlogged and run.round_s) or run.duration_s <= least_s:
         return
     paces, source = _paces(run)
-    compared = {*run.trainers} if len(run.trainers) > 1 else set()
-    # A node that mostly waits for its partners makes few rounds on any machine.
-    compared |= {
-        name for name, one in run.trainers.items() if one.usual_s > _SLOW * one.usual_train_s
-    }
-    if slow := {name: times for name, times in _slower(paces).items() if name not in compared}:
+    slow = _slower(paces)
+    for name, node in run.trainers.items():
+        # A node that waits for its partners makes few rounds on any machine.
+        times = slow.pop(name, 0.0) * node.usual_train_s / (node.usual_s or math.inf)
+        if times >= _SLOW and len(run.trainers) == 1:  # several logs are compared directly
+            slow[name] = times
+    if slow:
         factor = max(slow.values())
         how = f"{_are(slow)} {factor:.1f} times slower than the others"
         cost = f"in the same time, it adds {percent_text(1 / factor)} of another site's training"
@@ -204,7 +204,7 @@ def absent_s(run: Evidence, node: str) -> float:
 def _absence(run: Evidence, name: str) -> tuple[str, str]:
     """Returns how a node was absent, and the remedy."""
     spans = run.away[name]
-    is_late, is_gone = spans[0][0] <= run.training[0][0], spans[-1][1] >= run.training[-1][1]
+    is_late, is_gone = spans[0][0] <= run.training[0][0], run.is_away_at_end(name)
     for state, (how, remedy) in _RESTS.items():
         if length_s(rests := common(run.rests(name, state), spans)) > length_s(spans) / 2:
             is_over = run.presence.state(name) != state

@@ -196,7 +196,7 @@ class _Story:
 
 def _totals_by_edge(state: RunState) -> dict[Pair, dict[str, Any]]:
     both: defaultdict[Pair, list[Edge]] = defaultdict(list)
-    for edge in state.tally.edges():
+    for edge in state.links():
         both[pair_of(edge.sender, edge.receiver)].append(edge)
     return {pair: _edge_totals(edges) for pair, edges in both.items()}
 

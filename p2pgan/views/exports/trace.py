@@ -23,7 +23,6 @@ from p2pgan.record.schema import Record, encode
 from p2pgan.views.terminal.sentences import weight_of, words
 from p2pgan.views.terminal.tail import fields_of
 from p2pgan.views.vectors.accounts import REPEATED
-from p2pgan.views.vectors.exchanges import AnyVector
 
 NODES, FID, MS, CONSENSUS = 1, 2, 3, 4
 """The groups of lanes, which the trace format calls processes."""
@@ -100,13 +99,7 @@ class _Timeline:
     def _of(self, record: Record, now_us: int) -> Iterator[Event]:
         node, body = record.node, record.body
         match body:
-            case (
-                schema.VectorSent()
-                | schema.VectorReceived()
-                | schema.VectorMixed()
-                | schema.VectorJudged()
-                | schema.VectorDropped()
-            ):
+            case schema.VectorBody() if record.kind in MARKS:
                 yield from self._vector(record, body, now_us)
             case schema.RoundFinished():
                 yield from self._round(node, body, now_us)
@@ -182,7 +175,7 @@ class _Timeline:
             span = {**_at(start_us, lane), "dur": end_us - start_us}
             yield {"ph": "X", "name": name, **span, "args": args}
 
-    def _vector(self, record: Record, body: AnyVector, now_us: int) -> Iterator[Event]:
+    def _vector(self, record: Record, body: schema.VectorBody, now_us: int) -> Iterator[Event]:
         """Yields the trace events for one stage of a weight transfer, such as its send or receipt.
 
         These are a short span, and an arrow to it from the transfer's previous stage. Spans are

@@ -76,10 +76,8 @@ class TensorBoard:
         folder.mkdir(parents=True, exist_ok=True)
         for earlier in list(folder.rglob(EventFiles.PATTERN)):
             earlier.unlink()
-        self._files, self.where = (
-            EventFiles(folder),
-            f"view with: tensorboard --logdir {shell_word(root)}",
-        )
+        self._files = EventFiles(folder)
+        self.where = f"view with: tensorboard --logdir {shell_word(root)}"
 
     def write(self, points: Sequence[MetricPoint]) -> None:
         self._files.write(points)
@@ -357,9 +355,7 @@ class TrackerFeed:
         score nodes after they have stopped.
         """
         log = self._source.log
-        if isinstance(log, RunDirectory) and (
-            self._history.is_virtual or self._history.clock.is_lockstep
-        ):
+        if isinstance(log, RunDirectory) and self._history.clock.is_simulated:
             return log.summary.is_file()
         return bool(self._history.ends) and not self._series.living
 
@@ -388,13 +384,8 @@ class TrackerFeed:
         if is_over and self._tracker is not None and verdict.fid:
             with self._client():
                 self._tracker.note(str(verdict))
-        self.leave(
-            "running"
-            if not is_over
-            else "finished"
-            if verdict.standing == "finished"
-            else "stopped"
-        )
+        end: End = "finished" if verdict.standing == "finished" else "stopped"
+        self.leave(end if is_over else "running")
 
     def leave(self, end: End = "running") -> None:
         """Closes the run in the tracker with the status `end`, if it is open.

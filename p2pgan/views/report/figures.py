@@ -22,7 +22,6 @@ from p2pgan.record import schema
 from p2pgan.record.release import shown_until
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import spread
-from p2pgan.record.traffic import MeasuredTraffic
 from p2pgan.stored.logs import never_averaged
 from p2pgan.text.wording import bytes_text, count_text, figure_text, number_text
 from p2pgan.types import COORDINATOR
@@ -47,25 +46,19 @@ MOMENTS_MAX: Final = 10
 
 
 class ReportData:
-    """Collects a log's traffic, losses and samples. Add all records before asking."""
+    """Collects a log's losses and samples. Add all records before asking."""
 
     def __init__(self) -> None:
-        self.traffic = MeasuredTraffic()
         self.rounds: list[tuple[str, schema.RoundFinished]] = []
-        self.staleness: Counter[int] = Counter()
-        """Counts of mixed vectors, by how many rounds they lagged behind their receiver."""
         self.distances: dict[str, float] = {}
         """Each generator's latest distance from the mean."""
         self._samples: defaultdict[str, dict[int, schema.SamplesSaved]] = defaultdict(dict)
 
     def add(self, record: schema.Record) -> None:
-        self.traffic.add(record)
         node, body = record.node, record.body
         match body:
             case schema.RoundFinished() if node != COORDINATOR or body.loss_g is not None:
                 self.rounds.append((node, body))
-            case schema.VectorMixed() if body.staleness_rounds is not None:
-                self.staleness[body.staleness_rounds] += 1
             case schema.SamplesSaved():
                 self._samples[node][body.iterations] = body
             case schema.Consensus() if body.distances:
@@ -169,9 +162,9 @@ class Figures:
 
     def __init__(self, state: RunState, summary: RunSummary, data: ReportData) -> None:
         self._state, self._summary, self._data = state, summary, data
-        self._time = "virtual time, s" if state.history.is_virtual else "time, s"
+        self._time = "virtual time, s" if state.clock.is_virtual else "time, s"
         self.states = {node.node: node.state for node in summary.nodes}
-        self._spokes = data.traffic.spokes if COORDINATOR in self.states else Counter()
+        self._spokes = state.messages.spokes if COORDINATOR in self.states else Counter()
 
     def charts(self) -> list[Shown]:
         """Returns the charts of scores, consensus distance and losses."""
@@ -183,8 +176,7 @@ class Figures:
             known = ([getattr(one, f"loss_{net}") for one in of.values()] for _, of in rounds)
             means = [spread([x for x in each if x is not None] or [None]).mean for each in known]
             losses.append(Line.plain(name, zip((made for made, _ in rounds), means, strict=True)))
-        is_virtual = self._state.clock.is_virtual
-        timed = run_charts(summary, by_time=True) if is_virtual else []
+        timed = run_charts(summary, by_time=True) if self._state.clock.is_virtual else []
         charts = [*run_charts(summary), Chart("iterations", "loss", losses)]
         return [
             self._on_both_axes(*both)
@@ -266,17 +258,12 @@ class Figures:
 
     def mixing(self) -> list[MixingSection]:
         """Returns nothing for a single log, or if the algorithm does not take weighted means."""
-        log, groups = self._state.log, []
+        log, logged, groups = self._state.log, self._state.history.settings, []
         with suppress(P2PGanError):
-            logged = self._state.history.settings
             known = config_from(logged, at=str(log))  # a log may hold any settings
-            is_whole = (logged.get("algorithm"), logged.get("nodes")) == (
-                known.algorithm,
-                known.nodes,
-            )
-            groups = (
-                mixing_of(log) if isinstance(log, RunDirectory) and known.nodes and is_whole else []
-            )
+            is_whole = "algorithm" in logged and logged.get("nodes") == known.nodes
+            if isinstance(log, RunDirectory) and known.nodes and is_whole:
+                groups = mixing_of(self._state)
         names = networks_of(self._summary.scorer)
         return [
             MixingSection(

@@ -200,10 +200,7 @@ def difference_text(difference: Difference) -> str:
         heads = ["first", "second"]
     settings = [[key, *map(_setting, pair)] for key, pair in difference.settings.items()]
     results = [
-        [
-            name.replace("_", " "),
-            *(_result(name, value) for value in pair),
-        ]
+        [name.replace("_", " "), *(_result(name, value) for value in pair)]
         for name, pair in difference.results.items()
         if pair != (None, None) and pair != (0, 0)
     ]

@@ -18,12 +18,12 @@ from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
 from p2pgan.views.algorithms import is_of_built_in_gan
 from p2pgan.views.site_names import ids_in
-from p2pgan.views.summary import NodeSummary, summarise
+from p2pgan.views.summary import NodeSummary, RunState
 from p2pgan.views.terminal.live import Narrator
 from p2pgan.views.terminal.sentences import REFUSALS, Weight, text_of, weight_of, words
 from p2pgan.views.terminal.tables import table
 from p2pgan.views.terminal.tail import check_nodes, fields_of
-from p2pgan.views.vectors.accounts import REPEATED
+from p2pgan.views.vectors.accounts import REPEATED, Drop
 from p2pgan.views.vectors.exchanges import Edge, VectorTally
 
 TOGETHER_S: Final = 1.0
@@ -126,41 +126,26 @@ class _Teller:
         self._node = node
         self._clock, self._narrator = RecordClock(), Narrator()
         self.chapters: list[Chapter] = []
-        self.writers: set[str] = set()
-        self.discarded: Counter[str] = Counter()
-        """Counts of vectors that the node received but did not use, by reason."""
         self._is_up = False
         self.tally = tally
         """Counts the vectors from and to this node."""
 
     def add(self, record: Record) -> None:
         self._clock.see(record)
-        self.writers.add(record.node)
         is_own = record.node == self._node
         if not is_own and getattr(record.body, "peer", None) != self._node:
             return
         self._narrator.retell(record)
+        drop = self.tally.add_all([record]).get(0)
         if isinstance(record.body, schema.VectorDropped):
-            self._dropped(record, record.body, is_own=is_own)
-            return
-        self.tally.add(record)
-        if is_own:
+            if drop in (Drop.GIVEN_UP, Drop.REFUSED):
+                self._rounds(record).dropped += 1
+            elif drop is Drop.DISCARDED and is_own:
+                self._rounds(record).discarded += 1
+        elif is_own:
             self._own(record)
         else:
             self._of_others(record)
-
-    def _dropped(self, record: Record, body: schema.VectorDropped, *, is_own: bool) -> None:
-        """Counts a dropped weight transfer in the node's history, unless it was already counted.
-
-        `is_own` says that the node itself wrote the record, rather than its peer.
-        """
-        dropped, discarded = self.tally.reasons.total(), self.tally.discarded.total()
-        self.tally.add(record)
-        if self.tally.reasons.total() > dropped:
-            self._rounds(record).dropped += 1
-        elif is_own and self.tally.discarded.total() > discarded:
-            self._rounds(record).discarded += 1
-            self.discarded[body.reason] += 1
 
     def _own(self, record: Record) -> None:
         body = record.body
@@ -170,12 +155,9 @@ class _Teller:
                 rounds.first, rounds.last = rounds.first or body.round, body.round
                 rounds.iterations = body.iterations
             case schema.Scores():
-                self._rounds(record).fids.append(body.fid)
-                self._rounds(record).title = (
-                    printable(main_metric(body.metrics))
-                    if isinstance(body, schema.Evaluated)
-                    else "FID"
-                )
+                rounds, is_own = self._rounds(record), isinstance(body, schema.Evaluated)
+                rounds.fids.append(body.fid)
+                rounds.title = printable(main_metric(body.metrics)) if is_own else "FID"
             case schema.VectorSent():
                 self._rounds(record).sent += 1
             case schema.VectorReceived():
@@ -270,8 +252,11 @@ def story_of(log: Log, node: str) -> NodeStory:
         RecordError: if the log cannot be read, or has no record of the node.
     """
     teller = _Teller(node, VectorTally(ids=ids_in(log)))
-    summary = summarise(log, teller)
-    check_nodes([node], teller.writers, "ID")
+    state = RunState.read(log, teller)
+    check_nodes([node], state.tally.writers, "ID")
+    summary, discarded = state.summary(), Counter[str]()
+    for (_, receiver, reason), times in state.tally.unused.items():
+        discarded[reason] += times * (receiver == node)
     (own,) = (one for one in summary.nodes if one.node == node)
     return NodeStory(
         run=summary.run,
@@ -281,7 +266,7 @@ def story_of(log: Log, node: str) -> NodeStory:
         chapters=teller.chapters,
         partners=teller.tally.edges(),
         reasons={why: times for why, times in teller.tally.reasons.most_common() if times},
-        discarded_reasons=dict(teller.discarded.most_common()),
+        discarded_reasons=dict((+discarded).most_common()),
     )
 
 

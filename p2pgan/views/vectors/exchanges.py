@@ -17,7 +17,8 @@ from p2pgan.errors import RecordError
 from p2pgan.files import natural
 from p2pgan.record import schema
 from p2pgan.record.rundir import Log, skimmed_gulps
-from p2pgan.record.schema import UNRECORDED, VECTORS, Record, kind_of
+from p2pgan.record.schema import UNRECORDED, VECTORS, Record, Tally, kind_of
+from p2pgan.record.traffic import add_tally, kind_of_vector
 from p2pgan.text.escaping import printable
 from p2pgan.views.site_names import ids_in
 from p2pgan.views.vectors.accounts import Drop, OpenVectors, TransferAccounts
@@ -25,14 +26,6 @@ from p2pgan.views.vectors.accounts import Drop, OpenVectors, TransferAccounts
 if TYPE_CHECKING:
     import numpy as np
     import numpy.typing as npt
-
-AnyVector = (
-    schema.VectorSent
-    | schema.VectorReceived
-    | schema.VectorMixed
-    | schema.VectorJudged
-    | schema.VectorDropped
-)
 
 SENT: Final = kind_of(schema.VectorSent)
 RECEIVED: Final = kind_of(schema.VectorReceived)
@@ -146,7 +139,9 @@ class VectorTally:
         """Duplicates refused."""
         self.refused: Counter[tuple[str, str]] = Counter()
         """Refused messages of kinds without individual records, by kind and reason."""
-        self._sent: Counter[tuple[str, str, int]] = Counter()
+        self._kinds: dict[str, Tally] = {}
+        self._ages = Counter[int]()
+        self._sent: Counter[tuple[str, str, int, str | None]] = Counter()
         self._received: Counter[tuple[str, str, int]] = Counter()
         self._mixed: Counter[tuple[str, str, int | None]] = Counter()
         """Pending counts by sender, receiver, and size or staleness."""
@@ -174,7 +169,7 @@ class VectorTally:
         if self._nets is not None or self._rounds is not None:
             records = [one for one in records if self._is_wanted(one)]
         bodies: list[tuple[str, str, Any]] = [(one.kind, one.node, one.body) for one in records]
-        self._sent.update([(n, b.peer, b.bytes) for k, n, b in bodies if k == SENT])
+        self._sent.update([(n, b.peer, b.bytes, b.purpose) for k, n, b in bodies if k == SENT])
         self._received.update([(b.peer, n, b.bytes) for k, n, b in bodies if k == RECEIVED])
         self._mixed.update([(b.peer, n, b.staleness_rounds) for k, n, b in bodies if k == MIXED])
         return {
@@ -193,10 +188,12 @@ class VectorTally:
 
     def _sum_up(self) -> None:
         """Moves the counts that `add_all` has buffered into the per-edge totals."""
-        for (sender, receiver, size_bytes), times in self._sent.items():
+        for (sender, receiver, size_bytes, purpose), times in self._sent.items():
             edge = self._edge(sender, receiver)
             edge.sent += times
             edge.bytes_sent += times * size_bytes
+            sent = Tally(messages=times, payload_bytes=times * size_bytes)
+            add_tally(self._kinds, kind_of_vector(sender, receiver, purpose), sent)
         for (sender, receiver, size_bytes), times in self._received.items():
             edge = self._edge(sender, receiver)
             edge.received += times
@@ -207,6 +204,7 @@ class VectorTally:
                 total = self._staleness.setdefault((sender, receiver), [0, 0])
                 total[0] += staleness * times
                 total[1] += times
+                self._ages[staleness] += times
         for counted in (self._sent, self._received, self._mixed):
             counted.clear()
 
@@ -254,6 +252,16 @@ class VectorTally:
         """Returns the sorted ids of all nodes that wrote a record or took part in a transfer."""
         self._sum_up()
         return sorted(self.writers | self._named, key=natural)
+
+    def kinds(self) -> Mapping[str, Tally]:
+        """Returns the sent vectors by their kind of message."""
+        self._sum_up()
+        return self._kinds
+
+    def ages(self) -> Mapping[int, int]:
+        """Counts the mixed vectors by how many rounds they lagged behind their receiver."""
+        self._sum_up()
+        return self._ages
 
     def edges(self) -> list[Edge]:
         """Returns the counts for each (sender, receiver) with any transfer, sorted by ids."""

@@ -7,7 +7,7 @@ import math
 import sys
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -27,6 +27,7 @@ from p2pgan.text.wording import count_text, names_text, number_text
 from p2pgan.types import COORDINATOR, NETS, Net
 from p2pgan.user_code import is_own
 from p2pgan.views.algorithms import APART, LOG_TRAITS, traits_of
+from p2pgan.views.summary import RunState
 from p2pgan.views.terminal.tables import MATRIX_NODES_MAX, table
 from p2pgan.views.vectors.exchanges import DENSE_NODES_MAX
 from p2pgan.views.vectors.remix import FOLLOWED, Lineage, Matrix, MixingMode, Remix, Vector
@@ -68,12 +69,6 @@ class DistanceFit(msgspec.Struct, frozen=True, kw_only=True):
     looks: list[DistancePoint]
 
 
-class _Seen(NamedTuple):
-    body: schema.Consensus
-    steps: float
-    """Consensus distance of vectors that a round of training moves by 1."""
-
-
 class DistanceModel:
     """Predicts how far apart the nodes' weights would be if training were a random walk.
 
@@ -81,35 +76,31 @@ class DistanceModel:
     round.
 
     Args:
+        state: tells the attackers, and the distances that the training alone has given.
         course: which networks to follow, and how the run was synchronized.
         window: the rounds in which distances are compared with the logged ones.
         nodes: the approximate number of nodes, which determines the size of the arrays.
     """
 
-    def __init__(self, course: MixingMode, window: range, nodes: int) -> None:
-        self._nets, self._window = course.nets, window
+    def __init__(self, state: RunState, course: MixingMode, window: range, nodes: int) -> None:
+        looks = (one for one in reversed(state.curves().consensus) if not one.is_after)
+        self._looks = {one.round: one for one in looks if one.round in window}
+        self._left_out = {*state.history.hostile, COORDINATOR}
         self._values = max(VALUES_MIN, -(-VALUES_OF_ALL // nodes))
         self._streams: dict[str, np.random.Generator] = {}
         self._remix = Remix(course, lambda node: np.zeros(self._values), self._train)
-        self._nodes: dict[str, None] = {}
-        self._liars: set[str] = set()
-        self._seen: dict[int, _Seen] = {}
-        self._last_round, self._is_ending = 0, False
+        self._nodes: set[str] = set()
+        self._steps: dict[int, float] = {}
+        """By round, the consensus distance of vectors that a round of training moves by 1."""
 
     def add(self, record: Record) -> None:
         self._remix.add(record)
         match record.body:
-            case schema.RoundFinished(round=round_):
-                self._nodes[record.node], self._is_ending = None, False
-                self._last_round = max(self._last_round, round_)
-            case schema.FaultInjected(fault="attack"):
-                self._liars.add(record.node)
-            case schema.Averaged() | schema.Agreed():
-                self._is_ending = True
-            case schema.Consensus() as body if not self._is_ending and body.round in self._window:
-                # A last step measures the last round again, or later ones. Both are ignored.
-                if body.round <= self._last_round and body.round not in self._seen:
-                    self._seen[body.round] = _Seen(body, self._distance())
+            case schema.RoundFinished():
+                self._nodes.add(record.node)
+            case schema.Consensus(round=round_) if round_ in self._looks:
+                if round_ not in self._steps:  # a last step may measure the last round again
+                    self._steps[round_] = self._distance()
 
     def _train(self, node: str, vector: Vector) -> Vector:
         if node not in self._streams:
@@ -123,7 +114,7 @@ class DistanceModel:
 
         Attackers and the coordinator are left out, as they are in the logged consensus distance.
         """
-        nodes = self._nodes.keys() - self._liars - {COORDINATOR}
+        nodes = self._nodes - self._left_out
         if not nodes:
             return 0.0
         vectors_NS = np.stack([self._remix.held(node) for node in sorted(nodes)])
@@ -135,41 +126,28 @@ class DistanceModel:
 
         It is averaged over the rounds with a logged distance, and is `None` if there are none.
         """
-        return float(np.mean([s.steps for s in self._seen.values()])) if self._seen else None
+        return float(np.mean([*self._steps.values()])) if self._steps else None
 
     def of(self, net: Net) -> DistanceFit | None:
         """Fits the random walk's step size to the logged distances of generators or discriminators.
 
         Returns `None` if no distance was logged for `net`, or if all predicted distances are 0.
         """
-        measured = [
-            (round_, body.g if net == "G" else body.d, steps)
-            for round_, (body, steps) in sorted(self._seen.items())
-        ]
         known = [
-            (round_, logged, steps) for round_, logged, steps in measured if logged is not None
+            (round_, logged, steps)
+            for round_, steps in sorted(self._steps.items())
+            if (logged := getattr(self._looks[round_], net.lower())) is not None
         ]
         squares = sum(steps**2 for _, _, steps in known)
         if not squares:
             return None
         step = sum(logged * steps for _, logged, steps in known) / squares
-        return DistanceFit(
-            step=step,
-            looks=[
-                DistancePoint(round=round_, logged=logged, predicted=step * steps)
-                for round_, logged, steps in known
-            ],
-        )
+        looks = [DistancePoint(round=r, logged=x, predicted=step * steps) for r, x, steps in known]
+        return DistanceFit(step=step, looks=looks)
 
 
 LEAST_SHARE: Final = 1e-6
 """The smallest remaining share of a difference that gives a gap; less is rounding noise."""
-
-TOLD: Final = (*FOLLOWED, schema.Consensus, schema.FaultInjected, schema.Averaged, schema.Agreed)
-"""The record types that concern mixing."""
-
-BUNDLES: Final = {name: traits.bundles for name, traits in LOG_TRAITS.items() if not traits.unmixed}
-UNMIXED: Final = {name: traits.unmixed for name, traits in LOG_TRAITS.items() if traits.unmixed}
 
 TRAINING: Final = range(1, sys.maxsize)
 """All rounds in which nodes train."""
@@ -227,49 +205,61 @@ class Mixing(msgspec.Struct, frozen=True, kw_only=True):
         return plain
 
 
-def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) -> list[Mixing]:
+def mixing_of(
+    state: RunState, window: range = TRAINING, nets: Sequence[Net] = NETS
+) -> list[Mixing]:
     """Analyzes how averaging spread the nodes' weights among them during the rounds in `window`.
 
     Returns one analysis for each of `nets`, or a shared one if generator and discriminator are sent
-    together. The log must contain the records of all nodes.
+    together. It replays the logged weights, which the state does not keep.
 
     Raises:
-        RecordError: if the log cannot be read or has none of these rounds, if the algorithm does
+        RecordError: if the log lacks a node or has none of these rounds, if the algorithm does
             not take weighted means, or if there are more than `DENSE_NODES_MAX` nodes.
         OverlayError: if the run's `overlay.json` cannot be read.
     """
-    window = range(max(window.start, TRAINING.start), window.stop)
-    records = skimmed(log)
-    begun = next(records, None)
-    if begun is None or not isinstance(begun.body, schema.RunStarted):
+    log, window = state.log, range(max(window.start, TRAINING.start), window.stop)
+    if not state.history.starts:
         raise RecordError(
             message="cannot analyze weight averaging: the log's `run_started` record is missing",
             at=str(log),
             hint="pass the whole run directory",
         )
-    _check(begun.body.config, str(log))
-    watches = [MixingAnalysis(course, begun.body, window) for course in _courses(log, begun, nets)]
+    _check(state.history.settings, str(log))
+    traits = traits_of(state.history.settings["algorithm"])
+    watches = [
+        MixingAnalysis(
+            state, MixingMode(bundle, state.clock.is_lockstep, traits.is_federated), window
+        )
+        for bundle in _bundles(state)
+        if not {*bundle}.isdisjoint(nets)
+    ]
     if not watches:
         raise RecordError(
             message=f"this run does not average the weights of network `{', '.join(nets)}`",
             at=str(log),
         )
-    for record in records:
+    for record in skimmed(log):
         if isinstance(record.body, schema.VectorMixed) and _is_unweighted(record.body):
             raise RecordError(
                 message="cannot analyze this run: its nodes merged networks without averaging them",
                 at=str(log),
                 hint="use `p2pgan logs exchanges` to see which nodes sent to which",
             )
-        if isinstance(record.body, TOLD):
+        if isinstance(record.body, (*FOLLOWED, schema.Consensus)):
             for watch in watches:
                 watch.add(record)
+    if unlogged := {link.sender for link in state.links() if link.received} - state.tally.writers:
+        raise RecordError(
+            message=f"cannot analyze weight averaging without the logs of {names_text(unlogged)}",
+            at=str(log),
+            hint="gather all logs with `p2pgan logs fetch`",
+        )
     if not all(watch.lineage.last_round for watch in watches):
         raise RecordError(
             message=f"cannot analyze weight averaging: no node has finished round {window.start}",
             at=str(log),
         )
-    traits = traits_of(begun.body.config["algorithm"])
     overlay_NN = None if traits.has_coordinator else _overlay_matrix(log)
     return [watch.result(overlay_NN) for watch in watches]
 
@@ -290,9 +280,9 @@ def _check(config: Mapping[str, Any], at: str) -> None:
 
     `config` is the run's configuration, and `at` names the log in the error.
     """
-    if (name := config["algorithm"]) in UNMIXED:
+    if unmixed := traits_of(name := config["algorithm"]).unmixed:
         raise RecordError(
-            message=f"there is no weight averaging to analyze in `{name}`, {UNMIXED[name]}",
+            message=f"there is no weight averaging to analyze in `{name}`, {unmixed}",
             at=at,
             hint="use `p2pgan logs exchanges` to see which nodes sent to which",
         )
@@ -314,45 +304,25 @@ def _check(config: Mapping[str, Any], at: str) -> None:
             )
 
 
-def _logged_bundles(log: Log) -> Sequence[tuple[Net, ...]]:
-    """Finds out from the log whether generator and discriminator are sent together or separately.
-
-    Returns one tuple of networks for each group that is sent together. It is needed for algorithms
-    that `BUNDLES` does not list, such as a user's own.
-    """
-    merges = (record.body for record in skimmed(log) if isinstance(record.body, schema.VectorMixed))
+def _bundles(state: RunState) -> Sequence[tuple[Net, ...]]:
+    """Returns the networks that are sent together. Of a user's algorithm, only the log tells."""
+    if traits := LOG_TRAITS.get(state.history.settings["algorithm"]):
+        return traits.bundles
+    merges = (one.body for one in skimmed(state.log) if isinstance(one.body, schema.VectorMixed))
     bundles = {tuple(merge.nets) for merge in merges if merge.purpose is None}
     return [group for group in APART if group in bundles] or [NETS]
-
-
-def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[MixingMode]:
-    """Yields the replay settings for each bundle of networks that is sent together.
-
-    Groups that contain none of `nets` are skipped. `begun` is the log's `run_started` record.
-    """
-    assert isinstance(begun.body, schema.RunStarted)
-    algorithm = begun.body.config["algorithm"]
-    for group in BUNDLES.get(algorithm) or _logged_bundles(log):
-        if not {*group}.isdisjoint(nets):
-            yield MixingMode(
-                nets=group,
-                is_lockstep=not begun.node and begun.body.time is None,
-                is_federated=traits_of(algorithm).is_federated,
-            )
 
 
 class MixingAnalysis:
     """Builds a `Mixing` analysis from log records, for networks that are sent together."""
 
-    def __init__(self, course: MixingMode, begun: schema.RunStarted, window: range) -> None:
-        self._course, self._window, self._config = course, window, begun.config
-        self.lineage = Lineage(course, window, begun.config["nodes"])
-        self._spreading = DistanceModel(course, window, begun.config["nodes"])
-        made_up = begun.config.get("virtual", {}).get("train", "networks") != "networks"
-        self._is_alike = not (course.is_federated or made_up)
+    def __init__(self, state: RunState, course: MixingMode, window: range) -> None:
+        self._course, self._window, self._history = course, window, state.history
+        self.lineage = Lineage(course, window, nodes := state.history.settings["nodes"])
+        self._spreading = DistanceModel(state, course, window, nodes)
+        self._is_alike = not (course.is_federated or state.history.has_stand_ins)
         """Whether nodes begin alike, and training alone moves them apart."""
         self._staleness: Counter[int] = Counter()
-        self._is_attacked = False
         self._sizes: set[int | None] = set()
         """The bytes of the mixed messages. Those of a `joint-` model differ only as changes."""
 
@@ -360,15 +330,13 @@ class MixingAnalysis:
         self.lineage.add(record)
         if self._is_alike:
             self._spreading.add(record)
-        match record.body:
-            case schema.VectorMixed(staleness_rounds=int(late)) as body:
-                is_ours = {*self._course.nets} <= {*body.nets}
-                if is_ours and body.round + late in self._window:
-                    self._staleness[late] += 1
-                    if body.purpose is None:
-                        self._sizes.add(body.bytes)
-            case schema.FaultInjected(fault="attack"):
-                self._is_attacked = True
+        body = record.body
+        if not isinstance(body, schema.VectorMixed) or (late := body.staleness_rounds) is None:
+            return
+        if {*self._course.nets} <= {*body.nets} and body.round + late in self._window:
+            self._staleness[late] += 1
+            if body.purpose is None:
+                self._sizes.add(body.bytes)
 
     def result(self, overlay_NN: Matrix | None) -> Mixing:
         """Returns the analysis; `overlay_NN` is the overlay's Metropolis-Hastings matrix, if
@@ -412,7 +380,8 @@ class MixingAnalysis:
         return rounds
 
     def _notes(self) -> Iterator[str]:
-        config, robust = self._config, self._config.get("robust", {})
+        config = self._history.settings
+        robust = config.get("robust", {})
         rules = {robust.get("generator", "mean"), robust.get("discriminator", "same")}
         if rules - {"mean", "same"} or robust.get("score_gate"):
             lesser = "; the log has the smaller of the generator's and discriminator's weights"
@@ -422,7 +391,7 @@ class MixingAnalysis:
             yield "if generator and discriminator got different weights, the smaller is logged"
         if (final := config.get("final", "none")) != "none":
             yield f"only training is counted, not the last step (`final={final}`) that follows it"
-        if self._is_attacked:
+        if self._history.hostile:
             yield "attackers sent forged networks: the columns show whose vectors were mixed in"
         if self._course.is_federated and config.get("fl", {}).get("momentum"):
             yield "the coordinator's momentum is left out"

@@ -63,7 +63,7 @@ class SentProbe(NamedTuple):
     """The probe; `None` if it holds nothing new for its receiver."""
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True)
 class MixingMode:
     """The properties of a run that affect its replay."""
 

@@ -26,7 +26,7 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.results.saved import Run
-from p2pgan.views.summary import unaccounted
+from p2pgan.views.summary import summarise
 from p2pgan.views.vectors.exchanges import tally
 from tests.daemon.logs import bodies, is_gone, pid_of
 
@@ -132,7 +132,7 @@ def test_four_processes_take_the_last_step_together(tmp_path, step):
     assert said == []
     assert outcome.failed == {}
     directory = RunDirectory(tmp_path / "run")
-    assert unaccounted(directory) == []
+    assert summarise(directory).unaccounted == []
     told = outcome.summary["final"]
     assert (told["step"], told["before"]["consensus"]) == (step, {"g": None, "d": None})
     assert told["before"]["scores"]["fid"]["mean"] > 0
@@ -208,7 +208,7 @@ def test_an_interrupt_stops_all_in_good_order_and_a_second_one_at_once(tmp_path,
     outcome, _ = run(ENDLESS, out, on_progress)
     assert outcome.interrupted
     assert outcome.failed == {}
-    assert unaccounted(RunDirectory(out)) == []
+    assert summarise(RunDirectory(out)).unaccounted == []
     assert len(bodies(out, NodeStopped)) == 3
     if times == 1:
         assert all(RunDirectory(out).checkpoint(str(node)).is_file() for node in range(3))

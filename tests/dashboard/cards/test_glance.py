@@ -1,5 +1,7 @@
 """What the strip says."""
 
+import os
+
 import pytest
 
 from p2pgan.dashboard.cards.glance import glance
@@ -7,6 +9,8 @@ from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.record import schema
 from p2pgan.record.history import RunHistory
 from p2pgan.record.verdict import Ranked
+from p2pgan.record.writer import exclusive
+from p2pgan.views.summary import RunState
 from tests.dashboard.conftest import BEGUN, stop, train
 
 
@@ -19,9 +23,12 @@ def begin(run, node="a", time=None, **config):
 
 
 def look(run, at_s=None, now_s=0):
-    watched = WatchedRun("r", run.directory)
+    stamp_s = BEGUN.timestamp() + now_s
+    for file in run.directory.path.iterdir():
+        os.utime(file, (stamp_s, stamp_s))
+    watched = WatchedRun("r", run.directory, lambda: stamp_s)
     list(watched.look())
-    return glance(watched, at_s, lambda: BEGUN.timestamp() + now_s)
+    return glance(watched, at_s)
 
 
 @pytest.fixture
@@ -58,13 +65,26 @@ def test_the_score_of_a_node_that_is_out_of_reach_does_not_count(daemons):
     assert look(daemons, 0).verdict == "Too early to say"
 
 
-@pytest.mark.slow
-def test_nodes_without_rounds_are_stuck_also_when_the_log_is_silent(daemons):
-    assert look(daemons, now_s=50).troubles == {}
-    told = look(daemons, now_s=70)
-    assert (told.troubles, told.left_s) == ({"stuck": ["a", "b"]}, None)
-    train(daemons, "a", 3, 70, 90)
-    assert look(daemons).troubles == {"stuck": ["b"]}
+def test_nodes_without_rounds_are_stuck_if_their_processes_run(daemons):
+    with exclusive(daemons.directory.path):
+        assert look(daemons, now_s=50).troubles == look(daemons, 5, now_s=70).troubles == {}
+        told = look(daemons, now_s=70)
+        assert (told.troubles, told.left_s) == ({"stuck": ["a", "b"]}, None)
+        train(daemons, "a", 3, 70, 90)
+        assert look(daemons, now_s=70).troubles == {"stuck": ["b"]}
+        state = RunState.read(daemons.directory)
+        state.settle(BEGUN.timestamp() + 70)
+        assert [node.ending for node in state.nodes()] == ["running", "stuck"]
+
+
+def test_a_silent_copy_of_a_log_shows_no_node_as_stuck(daemons):
+    assert look(daemons, now_s=70).troubles == {}
+
+
+def test_a_node_that_waits_for_a_paused_one_is_not_stuck(daemons):
+    daemons.write("b", schema.StateChanged(state="paused"), 7)
+    with exclusive(daemons.directory.path):
+        assert look(daemons, now_s=200).troubles == {"paused": ["b"]}
 
 
 def test_a_restart_begins_the_pace_anew(daemons):
@@ -205,16 +225,6 @@ def test_a_time_limit_decides_the_share_and_the_time_left(run):
         run.write(node, schema.RoundFinished(round=1, iterations=10, used_s=30.0), 31)
     told = look(run)
     assert (told.share, told.left_s) == (0.25, 90)
-
-
-def test_a_silent_node_is_stuck_only_after_a_minute(daemons):
-    list((watched := WatchedRun("r", daemons.directory)).look())
-
-    def troubles(at_s, now_s):
-        return glance(watched, at_s, lambda: BEGUN.timestamp() + now_s).troubles
-
-    assert troubles(None, 50) == troubles(6, 70) == {}
-    assert troubles(None, 70) == {"stuck": ["a", "b"]}
 
 
 def test_a_run_that_has_logged_nothing_yet_is_starting(run):

@@ -1,8 +1,12 @@
 """The dashboard's map in a browser: a small part of `tools.check_map`."""
 
+import re
+
 import pytest
 from playwright.sync_api import expect
 
+from p2pgan.record.schema import VectorSent
+from tests.dashboard.page.conftest import PHONE
 from tools.check_map import faults, visit, write_run
 from tools.page_server import dashboard
 
@@ -48,3 +52,29 @@ def test_colors_symbols_and_samples_of_many_nodes(page, served):
     expect(page.locator(".tip b")).to_have_text(f"Node {worst['id']}")
     expect(page.locator(".tip span")).to_have_text("finished")
     expect(page.locator(".tip img")).to_be_visible()
+
+
+def test_a_tapped_link_tells_what_has_crossed_it_by_the_moment_shown(site, show, folder):
+    run = folder.add("demo")
+    run.write("a", VectorSent(peer="b", round=2, nets=["G"], bytes=9, exchange="a.1.1"), 21)
+    folder.add("other")
+    page = show(f"{site}#demo", viewport=PHONE, has_touch=True, is_mobile=True)
+    curve = page.locator("#map").evaluate("(map) => map.saved().edges[0]")
+    x, y = ((start + 2 * bend + end) / 4 for start, bend, end in (curve[::2], curve[1::2]))
+    page.locator("#map").tap(position={"x": x, "y": y})
+    details = page.locator("#map output.link")
+    expect(details).to_contain_text("a → b: 1 vector")
+    page.evaluate("location.hash = '#demo?at=5'")
+    expect(details).to_contain_text("a → b: nothing")
+    page.evaluate("location.hash = '#other'")
+    expect(details).to_be_hidden()
+
+
+def test_a_comparison_shows_its_traffic_and_time_on_a_phone(site, show, folder):
+    folder.plan("grid", 1)
+    folder.add("grid/runs/s0")
+    shown = show(site, is_ready=False, viewport=PHONE).get_by_test_id("comparison")
+    for title in ("sent|traffic", "time"):
+        expect(
+            shown.get_by_role("columnheader", name=re.compile(title, re.IGNORECASE))
+        ).to_be_visible()

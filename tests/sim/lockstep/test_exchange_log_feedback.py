@@ -13,9 +13,9 @@ from p2pgan.node.roles import check_algorithm
 from p2pgan.plan.prepare import prepare
 from p2pgan.record import schema
 from p2pgan.record.reader import read
-from p2pgan.record.traffic import measure
 from p2pgan.request.traffic_formulas import RunExtent, predict
 from p2pgan.sim.lockstep.exchange import FeedbackRequests
+from p2pgan.views.summary import RunState
 
 NODES, ITERATIONS, EVERY = 4, 6, 3
 IMAGES, LOGITS = 4 * 16 * 64, 4 * 16
@@ -47,7 +47,7 @@ def test_images_and_answers_are_counted(asking):
             sent.update({kind: tally.payload_bytes for kind, tally in record.body.sent.items()})
     asked = NODES * ITERATIONS * 2
     assert sent == {"batches": asked * IMAGES, "feedback": asked * (IMAGES + LOGITS)}
-    kinds = measure(finished.directory).kinds
+    kinds = RunState.read(finished.directory).kinds()
     assert kinds.keys() == {"mix", *sent}
     total = sum(tally.payload_bytes for tally in kinds.values())
     assert finished.summary["traffic"]["bytes_total"] == total

@@ -12,6 +12,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.record.reader import read
 from p2pgan.sim.virtual.standin import stand_in
+from p2pgan.views.summary import RunState
 from p2pgan.views.vectors.mixing import mixing_of
 
 pytestmark = pytest.mark.slow
@@ -42,7 +43,7 @@ def test_numbers_that_no_node_trains_are_mixed_by_the_matrix_of_the_log(virtual,
     kinds = {record.kind for record in read(finished.directory.events)}
     assert {"checkpoint_restored", "vector_mixed"} <= kinds
     assert ("vector_returned" in kinds) == (algorithm == "push-sum")
-    bundles = mixing_of(finished.directory)
+    bundles = mixing_of(RunState.read(finished.directory))
     design = stand_in(RunConfig(**settings))
     for group in bundles:
         assert group.notes == []

@@ -2,6 +2,7 @@
 
 import json
 import sys
+from pathlib import Path
 
 import msgspec
 import numpy as np
@@ -14,6 +15,7 @@ from p2pgan.overlay.generate import generate
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, Consensus, FaultInjected, RunStarted
 from p2pgan.types import COORDINATOR, NETS
+from p2pgan.views.summary import RunState
 from p2pgan.views.vectors.mixing import (
     LOOKS_MAX,
     TRAINING,
@@ -63,7 +65,7 @@ def only(found):
 def test_what_is_told_of_a_run(logged):
     directory = logged(pairs(2))
     files.write(generate("complete", 3, np.random.default_rng(0)), directory.overlay_json)
-    mixing = only(mixing_of(directory))
+    mixing = only(mixing_of(RunState.read(directory)))
     together = np.array([[0.5, 0.5, 0], [0.5, 0.5, 0], [0, 0, 1]])
     assert (mixing.nets, mixing.first_round, mixing.last_round) == (("G", "D"), 1, 2)
     np.testing.assert_allclose(mixing.w_NN, together)
@@ -86,18 +88,20 @@ def test_pairs_that_reach_the_exact_mean_have_a_gap(logged, seed):
         records += [sent(way, round_) for way in ways]
         records += [mixed(way, round_, 0.5) for way in ways]
         records += [finished(node, round_) for node in "abcd"]
-    mixing = only(mixing_of(logged(records, nodes=4)))
+    mixing = only(mixing_of(RunState.read(logged(records, nodes=4))))
     np.testing.assert_allclose(mixing.w_NN, 0.25)
     assert mixing.gap > 0.98
 
 
 def test_a_node_that_never_exchanged_has_reached_nobody_even_in_a_single_round(logged):
-    assert only(mixing_of(logged(pairs(1)))).reach["c"] is None
+    assert only(mixing_of(RunState.read(logged(pairs(1))))).reach["c"] is None
 
 
 def test_it_is_json(logged):
     look = record("", Consensus(round=2, g=1.0, d=2.0))
-    plain = json.loads(json.dumps(only(mixing_of(logged([*pairs(2), look]))).to_dict()))
+    plain = json.loads(
+        json.dumps(only(mixing_of(RunState.read(logged([*pairs(2), look])))).to_dict())
+    )
     assert plain["w_NN"][2] == [0, 0, 1]
     assert plain["staleness"] == {"0": 4}
     assert plain["spread"]["D"]["looks"] == [{"round": 2, "logged": 2.0, "predicted": 2.0}]
@@ -106,23 +110,25 @@ def test_it_is_json(logged):
 def test_networks_that_are_exchanged_apart_are_told_apart(logged):
     records = [sent("a>b", 1, nets=["D"]), mixed("a>b", 1, 0.5, nets=["D"])]
     directory = logged([*records, *(finished(node, 1) for node in "ab")], algorithm="gossip-ind")
-    generator, discriminator = mixing_of(directory)
+    generator, discriminator = mixing_of(RunState.read(directory))
     np.testing.assert_allclose(generator.w_NN, np.eye(2))
     np.testing.assert_allclose(discriminator.w_NN, np.array([[1, 0], [0.5, 0.5]]))
-    assert only(mixing_of(directory, nets=("D",))).nets == ("D",)
+    assert only(mixing_of(RunState.read(directory), nets=("D",))).nets == ("D",)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("final", ["none", "average", "agree"])
 def test_it_says_that_a_last_step_is_left_out(logged, final):
     directory = logged([finished(node, 1) for node in "abc"], final=final)
-    assert ("not the last step" in mixing_text(mixing_of(directory))) == (final != "none")
+    assert ("not the last step" in mixing_text(mixing_of(RunState.read(directory)))) == (
+        final != "none"
+    )
 
 
 @pytest.mark.parametrize("model", ["joint-32", "mlp-digits"])
 def test_it_says_that_the_momentum_of_a_joint_model_is_left_out(logged, model):
     directory = logged([finished(node, 1) for node in "abc"], model=model)
-    assert ("momentum" in mixing_text(mixing_of(directory))) == (model == "joint-32")
+    assert ("momentum" in mixing_text(mixing_of(RunState.read(directory)))) == (model == "joint-32")
 
 
 def test_a_coordinator_needs_no_overlay(logged):
@@ -130,7 +136,7 @@ def test_a_coordinator_needs_no_overlay(logged):
     records = [sent(way, 1), mixed(way, 1, 1.0), finished("a", 1), finished("b", 1)]
     directory = logged(records, algorithm="fl-gan", fl={"momentum": 0.9})
     files.write(generate("ring", 3, np.random.default_rng(0)), directory.overlay_json)
-    mixing = only(mixing_of(directory))
+    mixing = only(mixing_of(RunState.read(directory)))
     assert (mixing.gap, mixing.overlay_gap, mixing.overlay_steps) == (1, None, None)
     assert "momentum" in mixing.notes[0]
 
@@ -145,26 +151,26 @@ def test_a_coordinator_needs_no_overlay(logged):
 )
 def test_what_follows_no_matrix_is_refused(logged, config, place):
     with pytest.raises(RecordError, match=place):
-        mixing_of(logged(pairs(1), **config))
+        mixing_of(RunState.read(logged(pairs(1), **config)))
 
 
 def test_what_is_true_with_reserve_is_said(logged):
     robust = {"generator": "clipped-gossip", "discriminator": "same"}
     directory = logged(pairs(1), robust=robust)
-    weights, *others = only(mixing_of(directory)).notes
+    weights, *others = only(mixing_of(RunState.read(directory))).notes
     assert "the smaller" in weights
     assert others == []
 
 
 def test_rounds_that_never_were_are_an_error(logged):
     with pytest.raises(RecordError, match="round 3"):
-        mixing_of(logged(pairs(2)), range(3, sys.maxsize))
+        mixing_of(RunState.read(logged(pairs(2))), range(3, sys.maxsize))
 
 
 def test_a_log_without_its_beginning_is_an_error(tmp_path, write):
     write(tmp_path / "events.jsonl", [("a", FaultInjected(fault="attack"))])
     with pytest.raises(RecordError, match="run_started"):
-        mixing_of(tmp_path / "events.jsonl")
+        mixing_of(RunState.read(tmp_path / "events.jsonl"))
 
 
 def test_the_gap_of_a_product_is_that_of_its_factors():
@@ -180,11 +186,11 @@ def test_what_a_matrix_leaves_of_a_difference():
 
 def test_where_discriminators_change_places_generators_alone_are_mixed(logged):
     directory = logged(pairs(2, ("G",)), algorithm="gossip-swap")
-    mixing = only(mixing_of(directory))
+    mixing = only(mixing_of(RunState.read(directory)))
     assert mixing.nets == ("G",)
     assert mixing.heard["a"] > 0 == mixing.heard["c"]
     with pytest.raises(RecordError, match=r"not average.*`D`"):
-        mixing_of(directory, nets=("D",))
+        mixing_of(RunState.read(directory), nets=("D",))
 
 
 def mixing(nodes=3, looks=2):
@@ -298,7 +304,10 @@ def ring(logged=1.0):
 
 
 def follow(records, window=None):
-    spreading = DistanceModel(MixingMode(nets=NETS, is_lockstep=True), window or TRAINING, NODES)
+    records, state = [*records], RunState(Path("events.jsonl"))
+    state.add(records)
+    mode = MixingMode(nets=NETS, is_lockstep=True)
+    spreading = DistanceModel(state, mode, window or TRAINING, NODES)
     for one in records:
         spreading.add(one)
     return spreading
@@ -359,7 +368,7 @@ def test_without_a_look_nothing_is_said():
 
 def test_too_many_nodes_are_refused(logged):
     with pytest.raises(RecordError, match="at most 2,000 nodes"):
-        mixing_of(logged(pairs(1), nodes=2001))
+        mixing_of(RunState.read(logged(pairs(1), nodes=2001)))
 
 
 @pytest.mark.parametrize(
@@ -374,19 +383,19 @@ def test_too_many_nodes_are_refused(logged):
 )
 def test_each_setting_that_the_analysis_leaves_out_has_its_own_note(logged, config, note):
     records = [finished(node, 1) for node in "abc"]
-    (told,) = only(mixing_of(logged(records, **config))).notes
+    (told,) = only(mixing_of(RunState.read(logged(records, **config)))).notes
     assert note in told
 
 
 def test_a_log_without_coefficients_cannot_be_analyzed(logged):
     records = [sent("a>b", 1), mixed("a>b", 1, None), finished("b", 1)]
     with pytest.raises(RecordError, match="without averaging"):
-        mixing_of(logged(records, algorithm="own.py:Own"))
+        mixing_of(RunState.read(logged(records, algorithm="own.py:Own")))
 
 
 def test_staleness_counts_in_the_round_of_mixing(logged):
     records = [sent("a>b", 1), *(finished(node, 1) for node in "ab")]
     records += [mixed("a>b", 1, 0.5, late=1), *(finished(node, 2) for node in "ab")]
     directory = logged(records)
-    assert only(mixing_of(directory, range(1, 2))).staleness == {}
-    assert only(mixing_of(directory, range(2, 3))).staleness == {1: 1}
+    assert only(mixing_of(RunState.read(directory), range(1, 2))).staleness == {}
+    assert only(mixing_of(RunState.read(directory), range(2, 3))).staleness == {1: 1}

@@ -1,0 +1,251 @@
+"""Runs in which something goes wrong, and what the views must then say."""
+
+import html
+import re
+import shlex
+from datetime import UTC, datetime
+
+import pytest
+from msgspec.structs import replace
+
+from p2pgan.dashboard.cards.glance import glance
+from p2pgan.dashboard.run_list import Catalog, Overview
+from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.errors import RecordError
+from p2pgan.record import schema
+from p2pgan.record.rundir import RunDirectory, note_waiting
+from p2pgan.views.report.page import report
+from p2pgan.views.summary import RunState, summarise
+from p2pgan.views.terminal.overview import summary_text
+from p2pgan.views.vectors.mixing import mixing_of
+from tests.docs.terminal import done
+from tests.system.dying import die_in
+from tests.views.moves import figures_of
+
+START = schema.NodeStarted()
+END = schema.NodeStopped(reason="finished", iterations=20, rounds=1)
+ROUND = schema.RoundFinished(round=1, iterations=20)
+
+
+def watch(run):
+    list((watched := WatchedRun("run", run)).look())
+    return watched
+
+
+def page_of(run):
+    return report(run, datetime.now(UTC), {})
+
+
+def words_of(run):
+    """Returns the text of the summary and of the report."""
+    page = html.unescape(re.sub(r"<[^>]*>", "", page_of(run)))
+    return [" ".join(text.split()) for text in (summary_text(summarise(run)), page)]
+
+
+# -- one site of a group ---------------------------------------------------------------------------
+
+
+@pytest.fixture
+def site(tmp_path, write):
+    """Writes the log of `a`, which has sent 300 bytes to `b` and to `c`, and then these records."""
+
+    def of(*bodies, **config):
+        run = RunDirectory.create(tmp_path / "a", name="a")
+        run.run_toml.write_text("nodes = 3")
+        nodes = [{"id": "a"}, {"id": "b"}, {"id": "c", "address": "tcp://c.dials-out.invalid:1"}]
+        edges = [{"source": one, "target": other} for one, other in ("ab", "ac", "bc")]
+        run.overlay_json.write_bytes(schema.encode({"graph": {}, "nodes": nodes, "edges": edges}))
+        config = {"algorithm": "gossip", "nodes": 3, **config}
+        begun = [schema.RunStarted(config=config, versions={}), START]
+        vector = {"round": 1, "nets": ["G", "D"], "bytes": 300}
+        for number, peer in enumerate("bc"):
+            begun += [
+                schema.PeerJoined(peer=peer),
+                schema.VectorSent(peer=peer, exchange=f"a.1.{number}", **vector),
+                schema.VectorReceived(peer=peer, exchange=f"{peer}.1.0", **vector),
+            ]
+        write(run.node_events("a"), [("a", body) for body in (*begun, ROUND, *bodies)])
+        return run
+
+    return of
+
+
+def test_a_site_knows_nothing_of_the_others_until_they_tell(site):
+    run = site()
+    assert [(one.state, one.source) for one in summarise(run).nodes[1:]] == [
+        ("unknown", "peers")
+    ] * 2
+    assert watch(run).state(None)["nodes"]["status"] == ["up", "unknown", "unknown"]
+    assert summarise(run).traffic == "600 B sent by `a`; the rest is unknown"
+
+
+def test_the_vote_tells_a_site_that_the_others_have_finished(site):
+    run = site(schema.Confirmed(holders=3, members=3, nodes=["a", "b", "c"]), END)
+    assert watch(run).state(None)["nodes"]["status"] == ["finished"] * 3
+    assert (glance(watch(run), None).title, glance(watch(run), None).troubles) == ("Finished", {})
+
+
+def test_one_log_gives_no_mixing_of_the_group(site):
+    run = site(END)
+    with pytest.raises(RecordError, match="without the logs of `b` and `c`"):
+        mixing_of(RunState.read(run))
+    assert figures_of(run).mixing() == []
+
+
+def test_a_paused_site_is_called_paused(site):
+    run = site(schema.StateChanged(state="paused"))
+    assert glance(watch(run), None).troubles == {"paused": ["a"]}
+    assert summarise(run).nodes[0].ending == "paused"
+
+
+def test_a_site_that_dials_out_by_plan_holds_nothing_back(site):
+    ways = {"outward": "reverse", "inward": "direct"}
+    run = site(*(schema.LinkChanged(peer=peer, **ways) for peer in "bc"))
+    assert [one.links for one in summarise(run).diagnosis.findings] == [[("a", "b")]]
+
+
+@pytest.mark.slow
+def test_the_last_living_node_is_dead_once_it_is_killed(site):
+    run = site()
+    die_in(run.node_events("a").parent)
+    seen = glance(watch(run), None)
+    assert (seen.title, seen.troubles) == ("Ended unexpectedly", {"dead": ["a"]})
+
+
+@pytest.mark.slow
+def test_a_second_edition_has_its_number_and_a_way_to_the_first(site):
+    run = site(edition="2-ab12")
+    (first := run.path / "earlier" / "edition-1").mkdir(parents=True)
+    (first / "run.toml").write_text("nodes = 3")
+    assert all("2, after earlier/edition-1" in text for text in words_of(run))
+    assert watch(run).state(None)["settings"]["edition"] == "2, after earlier/edition-1"
+    assert [*Catalog([run.path])] == ["a", "a:edition-1"]
+
+
+def test_a_site_that_waits_for_the_others_says_so(tmp_path):
+    note_waiting(tmp_path, "`a` waits for `b`")
+    assert Overview(Catalog([tmp_path])).everything()["waiting"] == ["`a` waits for `b`"]
+
+
+def test_an_open_dashboard_takes_the_outcome_of_a_summary_that_comes_late(site):
+    watched = watch(run := site(END))
+    assert glance(watched, None).title == "Finished"
+    failed = replace(glance(watched, None).outcome, state="failed", status=1)
+    run.write_summary({"outcome": failed})
+    assert glance(watched, None).title == "Failed"
+
+
+@pytest.mark.slow
+def test_a_useless_generator_gets_no_plain_finished(site):
+    scores = [schema.Scores(round=n, iterations=400 * n, fid=500, samples=9) for n in (1, 2)]
+    run = site(schema.RunStarted(config={}, versions={}, real_fid=5), *scores, END)
+    title = "Finished, but its generator has failed"
+    assert glance(watch(run), None).title == title
+    assert f'class="standing finished failed">{title}<' in page_of(run)
+
+
+def test_a_score_says_on_how_many_samples_it_rests(site):
+    run = site(schema.Scores(round=1, iterations=20, fid=30, samples=500), END)
+    run.write_summary({"quality": {"samples": 2000, "fid": {"mean": 12}}})
+    assert glance(watch(run), None).basis == "on 500 samples · final score 12.0 on 2,000 samples"
+
+
+def test_a_restarted_workers_loss_stands_at_the_iterations_of_the_run(tmp_path, write):
+    def trained(node, round_, made, loss):
+        return node, schema.RoundFinished(round=round_, iterations=made, loss_g=loss)
+
+    config = {"algorithm": "fl-gan", "exchange_every": 20, "iterations": 60}
+    lines = [("", schema.RunStarted(config=config, versions={})), ("a", START)]
+    lines += [trained("a", 1, 20, 0.5), trained("a", 2, 40, 0.6), ("a", START)]
+    write(tmp_path / "log", [*lines, trained("a", 3, 20, 1.3)])
+    generators = figures_of(tmp_path / "log").charts()[-1].drawing.series[0]
+    assert [point[:2] for point in generators.points] == [(20, 0.5), (40, 0.6), (60, 1.3)]
+
+
+# -- virtual time ----------------------------------------------------------------------------------
+
+SLOWLY = "-i 400 --exchange-every 20 --set virtual.iteration_s=1"
+
+
+@pytest.fixture
+def played(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def of(options, *scenario, out="run", train="none"):
+        steps = shlex.quote(f"virtual.scenario={[*scenario]}")
+        command = f"simulate --clock virtual --no-pictures --set virtual.train={train}"
+        done(f"{command} {options} --set {steps} --out {out}")
+        return RunDirectory(tmp_path / out)
+
+    return of
+
+
+@pytest.mark.slow
+def test_a_partition_is_shaded_at_the_iterations_of_its_time(played):
+    run = played(f"-n 4 {SLOWLY} --exchange-every 100", "130 split 0", "190 heal")
+    [shade] = figures_of(run).charts()[0].drawing.faults
+    assert shade == pytest.approx((130, 190), abs=3)
+
+
+@pytest.mark.slow
+def test_a_healed_cut_is_told_with_its_times_and_the_gap_with_its_rounds(played):
+    run = played(f"-n 3 --overlay complete {SLOWLY}", "100 split 0", "206 heal")
+    [finding] = summarise(run).diagnosis.findings
+    assert (finding.kind, finding.nodes) == ("healed_cut", ["0"])
+    assert finding.spans[0] == pytest.approx((100, 206), abs=20)
+    assert not any("add a link" in text for text in words_of(run))
+    assert re.search(r"by (the first|all) \d* ?rounds?", words_of(run)[1])
+
+
+@pytest.mark.slow
+def test_a_sleep_is_no_training_and_no_fault_of_a_link(played):
+    run = played(f"-n 3 {SLOWLY}", "50 sleep 1", "190 return 1")
+    diagnosis = summarise(run).diagnosis
+    assert [site.iteration_s for site in diagnosis.sites] == pytest.approx([1] * 3, rel=0.05)
+    assert diagnosis.sites[1].training_s == pytest.approx(400, abs=25)
+    assert [(one.kind, one.nodes) for one in diagnosis.findings] == [("absent_node", ["1"])]
+
+
+@pytest.mark.slow
+def test_of_many_nodes_only_the_one_that_was_down_is_absent(played):
+    half = " ".join(map(str, range(50, 100)))
+    options = "-n 100 --overlay random-regular:4 -i 240 --set virtual.iteration_s=1"
+    run = played(options, f"60 split {half}", "140 heal", "70 stop 7", "150 return 7")
+    summary = summarise(run)
+    assert [one.nodes for one in summary.advice if "absent" in one.what] == [["7"]]
+    assert "FID" not in words_of(run)[1].partition("What holds")[0]
+    listed = half.replace(" ", ", ")
+    assert listed in " ".join(summary_text(summary, every_node=True).split())
+    assert listed in page_of(run)
+
+
+@pytest.mark.slow
+def test_the_last_step_is_no_part_of_the_training(played):
+    options = "-n 4 --overlay ring -i 12 --exchange-every 2 --set virtual.iteration_s=1"
+    small = "--model mlp-digits --set score.samples=32 --set virtual.score_every_s=4"
+    figures = figures_of(played(f"{options} {small}", train="networks"))
+    scores, *_ = figures.charts()
+    assert "last step" in scores.drawing.moments
+    distances = [one.drawing for section in figures.mixing() for one in section.figures[1:]]
+    assert distances
+    assert all(line.points[-1][1] > 0 for chart in distances for line in chart.series)
+
+
+@pytest.mark.slow
+def test_md_gan_with_faults_has_one_figure_of_traffic_and_of_moves(played):
+    options = "-n 3 --algorithm md-gan -i 24 --exchange-every 2 --set virtual.iteration_s=1"
+    small = "--model mlp-digits --set score.samples=32"
+    run = played(f"{options} {small}", "3 stop 1", "6 return 1", train="networks")
+    summary, kinds = summarise(run), RunState.read(run).kinds()
+    assert sum(one.payload_bytes for one in kinds.values()) == summary.payload_bytes
+    assert glance(watch(run), None).traffic == summary.traffic
+    assert kinds["move"].messages == summary.sent == watch(run).state(None)["totals"]["sent"]
+    assert run.read_summary()["traffic"]["bytes_total"] == summary.payload_bytes
+
+
+@pytest.mark.slow
+def test_the_command_that_reproduces_a_run_of_a_comparison_runs(played, tmp_path):
+    run = played("-n 2 -i 40", out="runs/trial/runs/gossip")
+    (tmp_path / "runs/trial/compare.toml").touch()
+    (command,) = re.findall("<pre>p2pgan (.*)</pre>", page_of(run))
+    done(html.unescape(command))
