@@ -81,12 +81,12 @@ class ConnectedWire(SimulatedWire):
             self._open_around(node)
         return super().start(node)
 
-    def crash(self, node: str) -> None:
+    def stop(self, node: str, *, has_crashed: bool) -> None:
         self._bid_farewell(node)
         if not self._is_leaving(node):
             self._open_around(node)
         self._ended.add(node)
-        super().crash(node)
+        super().stop(node, has_crashed=has_crashed)
 
     def suspend(self, node: str) -> None:
         self._open_around(node)
