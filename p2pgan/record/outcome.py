@@ -69,6 +69,8 @@ class NodeFacts:
     def __init__(self, absences: Absences, *, has_neighbors: bool) -> None:
         self.absences, self.is_alone = absences, has_neighbors
         self.stop: schema.NodeStopped | None = None
+        self.came_after: set[str] = set()
+        """The neighbors that had finished before its first start."""
         self.confirmed: schema.Confirmed | None = None
         self.shares: Mapping[str, float] = {}
         """The nodes' shares in its last mean, where those are known."""
@@ -115,6 +117,8 @@ class NodeFacts:
                 self.stop, self.iterations = body, body.iterations
             case schema.StateChanged():
                 self._was_down |= bool(body.slept_s) or body.state == "paused"
+            case schema.FaultInjected(fault="pause"):  # which a simulated node cannot log itself
+                self._was_down = True
             case RunOutcome():
                 self.stored = body
             case schema.RoundFinished():
@@ -204,6 +208,9 @@ class Facts:
             awaited = () if self.has_partial_views else neighbors
             absences = Absences(awaited, are_workers=node == COORDINATOR)
             self.nodes[node] = NodeFacts(absences, has_neighbors=bool(neighbors))
+            stops = {peer: self.nodes[peer].stop for peer in self.nodes.keys() & neighbors}
+            over = {peer for peer, stop in stops.items() if stop and stop.reason == "finished"}
+            self.nodes[node].came_after = over
         if isinstance(body, schema.PeerJoined):  # it may have joined the run
             self.members.add(body.peer)
         if isinstance(body, schema.NodeStopped) and self._interrupts_nothing(node, body):
@@ -318,6 +325,7 @@ def _problems(
             # Its neighbors may have finished while it was down.
             ahead = one.outlasted(finished)
             found = [p for p in found if p.code != "left_early" or not ahead >= {*p.nodes}]
+            found = [p for p in found if p.code != "absent" or not one.came_after >= {*p.nodes}]
             # Another node may seem dead only because its link has failed.
             reported += (p for p in found if p.code != "died" or not finished >= {*p.nodes})
             reported += () if one.stop else [Problem(code="died", nodes=[node])]

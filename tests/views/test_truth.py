@@ -16,8 +16,12 @@ START, END = schema.NodeStarted(), schema.NodeStopped(reason="finished", iterati
 LOST = schema.PeerLost(peer="x", reason="silent")
 JOINED = schema.PeerJoined(peer="x")
 
+MENDED = (146, 395, 422, 499)
+"""A node that waits for swaps; a ring that two absences split for a while; and nodes that have
+finished before a paused neighbor, or before a late one."""
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("VIEW_SEEDS", "9"))))
+
+@pytest.mark.parametrize("seed", [*range(int(os.environ.get("VIEW_SEEDS", "9"))), *MENDED])
 def test_no_view_of_a_run_with_faults_says_a_false_word(seed, tmp_path):
     assert views.mistakes(seed, tmp_path) == []
 
