@@ -110,10 +110,10 @@ class RunHistory:
                 self.presence.has_written(node)
             return
         self._spend(record)
+        self.clock.see(record)
         if isinstance(body := record.body, schema.RoundFinished):
             self._add_round(node, body, record)
             return
-        self.clock.see(record)
         self.presence.add(node, body, self.clock.since_s(record))
         self.latest.add(record)
         match body:
@@ -140,7 +140,6 @@ class RunHistory:
                 self.hostile.add(node)
 
     def _add_round(self, node: str, body: schema.RoundFinished, record: Record) -> None:
-        self.clock.see(record)
         self.presence.add_round(node, self.clock.since_s(record))
         self._used_s[node], self.is_ending = body.used_s or 0.0, False
         # After a resume, only the exchange of a round may be left, which has no losses.

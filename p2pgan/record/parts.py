@@ -231,10 +231,11 @@ class LogLines:
 
     Args:
         after: skip the rotated files with numbers up to and including this one.
+        chunks: the size of a block, in `CHUNK_BYTES`.
     """
 
-    def __init__(self, log: Path, after: int = 0) -> None:
-        self.log = log
+    def __init__(self, log: Path, after: int = 0, chunks: int = 1) -> None:
+        self.log, self._chunks = log, chunks
         self._done = after
         """The number of the last rotated part that was read to its end."""
         self._unpacked: Iterator[bytes] | None = None
@@ -286,7 +287,8 @@ class LogLines:
             with path.open("rb", buffering=0) as file:
                 if is_plain(file.read(8 if self.offset else HEAD_BYTES)):
                     file.seek(self.offset)
-                    return next(_whole(iter(lambda: file.read(CHUNK_BYTES), b"")), b"")
+                    size = self._chunks * CHUNK_BYTES
+                    return next(_whole(iter(lambda: file.read(size), b"")), b"")
             self._unpacked = _whole(blocks_of(path, PACKED_CHUNK_BYTES), self.offset)
         try:
             return next(self._unpacked, b"")

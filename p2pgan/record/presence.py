@@ -137,7 +137,8 @@ class Presence:
         one.seen_s = self.now_s = max(self.now_s, at_s)
         if one.own == "unknown" or node in self.accounts:  # the start of its log may be deleted
             self.presume(node, "up")
-        self.has_written(node)
+        if node in self.doubts or node not in self.logged:
+            self.has_written(node)
 
     def has_written(self, node: str) -> None:
         """Notes that a node lives. The doubts of peers that have ended since no longer count."""

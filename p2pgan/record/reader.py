@@ -180,15 +180,16 @@ class _OneRun:
 
 
 def _merged(paths: Iterable[Path], decode: Decode) -> Gulps:
-    names: set[str] = set()
-    logs = {path: _present(path, decode, _OneRun(names)) for path in paths}
+    names, paths = set[str](), [*paths]
+    chunks = 4 if len(paths) == 1 else 1  # each block costs a look at the folder
+    logs = {one: _present(LogLines(one, chunks=chunks), decode, _OneRun(names)) for one in paths}
     return next(iter(logs.values())) if len(logs) == 1 else iter(LogMerger().merge(logs))
 
 
-def _present(path: Path, decode: Decode, run: _OneRun) -> Gulps:
-    if not is_there(path):
-        raise _unreadable(path, os.strerror(errno.ENOENT))
-    yield from _gulps(LogLines(path), decode, run)
+def _present(lines: LogLines, decode: Decode, run: _OneRun) -> Gulps:
+    if not is_there(lines.log):
+        raise _unreadable(lines.log, os.strerror(errno.ENOENT))
+    yield from _gulps(lines, decode, run)
 
 
 def _gulps(lines: LogLines, decode: Decode, run: _OneRun | None = None) -> Gulps:

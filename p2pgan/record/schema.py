@@ -413,7 +413,7 @@ class VectorDropped(VectorBody, frozen=True, kw_only=True):
     """Size of the vector as sent, headers not counted; left out where it is not known."""
 
 
-class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """The count and size of the messages of one kind."""
 
     messages: int

@@ -47,6 +47,8 @@ are control messages, which go in any direction and have no payload."""
 COUNTED: Final = tuple(kind for kind in UNRECORDED if COORDINATOR in DIRECTIONS[kind])
 """Kinds of message between a coordinator and its workers that only `traffic` records show."""
 
+_UNRECORDED: Final = frozenset(UNRECORDED)
+
 
 def counted_in(body: TrafficBody) -> Iterator[tuple[str, bool, Tally]]:
     """Yields the counts of coordinator-worker messages that have no log records of their own.
@@ -124,9 +126,11 @@ class MessageCounts:
             sums[1] += tally.payload_bytes
             if tally.bytes is not None:
                 self.header_bytes[kind] += tally.bytes - tally.payload_bytes
-            if kind in UNRECORDED:
-                self.other_bytes += tally.payload_bytes
-                self.other_bytes_by[node] += tally.payload_bytes
+        if _UNRECORDED.isdisjoint(body.sent) and _UNRECORDED.isdisjoint(body.received):
+            return
+        for kind in body.sent.keys() & _UNRECORDED:
+            self.other_bytes += body.sent[kind].payload_bytes
+            self.other_bytes_by[node] += body.sent[kind].payload_bytes
         if node != COORDINATOR:
             for _, is_sent, tally in counted_in(body):
                 ends = (node, COORDINATOR) if is_sent else (COORDINATOR, node)
