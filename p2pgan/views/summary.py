@@ -320,7 +320,7 @@ class RunState:
     """
 
     def __init__(self, log: Log, facts: Facts | None = None) -> None:
-        self.log, self._run, self._records = log, "", 0
+        self.log, self.run, self._records = log, "", 0
         self._facts = facts
         """What decides the outcome. It is not kept if the summary tells that, or if the records
         call the sites by name."""
@@ -379,7 +379,7 @@ class RunState:
         record, and may ask the `history` after each.
         """
         self._records, self._diagnosis = self._records + len(records), None
-        self._run = self._run or records[0].run
+        self.run = self.run or records[0].run
         walls = [*self.walls, *[record.wall for record in records]]
         self.walls = min(walls), max(walls)
         if not self.clock.has_begun:
@@ -592,7 +592,7 @@ class RunState:
         warnings = self._with_outcome([*self._warnings(nodes, loose), *stored], outcome)
         quality = {node: asdict(self.quality[node]) for node in sorted(self.quality, key=natural)}
         return RunSummary(
-            run=self._run,
+            run=self.run,
             settings={key: history.settings[key] for key in SETTINGS if key in history.settings},
             edition=edition_text(self.log, history.settings),
             nodes=nodes,

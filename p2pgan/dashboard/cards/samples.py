@@ -15,6 +15,7 @@ from p2pgan.data.sheets import PIXELS_MAX, png_sheet, rearranged
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.paths import data_dir
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import SamplesSaved
 from p2pgan.types import COORDINATOR
 from p2pgan.views.pictures import file_inside
 
@@ -35,8 +36,8 @@ async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
     if not saved and (saved := _saved(run, COORDINATOR, end)):
         node = COORDINATOR
     frames = [
-        {"iterations": one.iterations, "count": one.count, "record": one.record + 1}
-        for one in saved
+        {"iterations": one.iterations, "count": one.count, "record": record + 1}
+        for record, one in saved
     ]
     strip = None if frames else await _from_checkpoint(run, node, end)
     if strip is not None:
@@ -56,14 +57,14 @@ async def sheet_of(run: WatchedRun, node: str, end: int, images: int, columns: i
 
     The grid has up to `images` images, in `columns` columns.
     """
-    for one in reversed(run.timeline.samples_of(node, end)):
+    for _, one in reversed(run.timeline.samples_of(node, end)):
         if path := run.picture(node, one.iterations):
             return await run_in_threadpool(_sheet_in, path, one, images, columns)
     strip = await _from_checkpoint(run, node, end)
     return rearranged(strip.png, strip.count, strip.count, images, columns) if strip else None
 
 
-def _sheet_in(path: Path, saved: SavedSamples, images: int, columns: int) -> bytes | None:
+def _sheet_in(path: Path, saved: SamplesSaved, images: int, columns: int) -> bytes | None:
     if path.stat().st_size > 4 * PIXELS_MAX:
         return None
     return rearranged(path.read_bytes(), saved.count, saved.columns, images, columns)
@@ -71,7 +72,8 @@ def _sheet_in(path: Path, saved: SavedSamples, images: int, columns: int) -> byt
 
 def _saved(run: WatchedRun, node: str, end: int) -> list[SavedSamples]:
     """Returns the saved samples whose files exist; a copied log may lack them."""
-    return [one for one in run.timeline.samples_of(node, end) if run.picture(node, one.iterations)]
+    saved = run.timeline.samples_of(node, end)
+    return [(record, one) for record, one in saved if run.picture(node, one.iterations)]
 
 
 async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> SampleStrip | None:

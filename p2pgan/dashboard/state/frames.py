@@ -241,9 +241,8 @@ def flights(timeline: Timeline, first: int, end: int) -> tuple[list[list[Any]], 
     networks, "sent" or "dropped"]`.
     """
     vectors = timeline.vectors.between(first, end)
-    sent, dropped = (
-        vectors[np.isin(vectors["step"], steps)] for steps in ((SENT,), (DROPPED, DISCARDED))
-    )
+    sent = vectors[vectors["step"] == SENT]
+    dropped = vectors[np.isin(vectors["step"], (DROPPED, DISCARDED))]
     shown: list[list[Any]] = []
     for rows, what in ((dropped, "dropped"), (sent, "sent")):
         for place in thinned(len(rows), FLIGHTS_MAX - len(shown)):

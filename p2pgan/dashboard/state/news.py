@@ -94,9 +94,6 @@ class Chronicle:
 
 
 def _news(record: Record, number: int, at_s: float, names: Names) -> NewsLine:
-    about, predicate = (
-        (record.about, record.predicate) if isinstance(record, StatusChange) else ("", "")
-    )
     return NewsLine(
         id=number,
         at_s=at_s,
@@ -104,6 +101,6 @@ def _news(record: Record, number: int, at_s: float, names: Names) -> NewsLine:
         kind=record.kind,
         weight=weigh(record),
         text=text_of(renamed(record, names)),
-        about=about,
-        predicate=predicate.partition(", process")[0],
+        about=record.about if isinstance(record, StatusChange) else "",
+        predicate=getattr(record, "predicate", "").partition(", process")[0],
     )

@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final
 
-import msgspec
 import numpy as np
 import numpy.typing as npt
 
@@ -24,7 +23,7 @@ from p2pgan.record.scores import KINDS as OF_SCORES
 from p2pgan.record.traffic import COUNTED, counted_in
 from p2pgan.record.verdict import VERDICTS, RunVerdict
 from p2pgan.types import COORDINATOR
-from p2pgan.views.algorithms import LogTraits, has_partial_views, traits_of
+from p2pgan.views.algorithms import has_partial_views, traits_of
 from p2pgan.views.summary import RunState
 from p2pgan.views.vectors.accounts import Drop
 
@@ -69,12 +68,9 @@ class Rows:
         for name in rows.dtype.names or ():
             if latest[name].dtype.kind == "f":
                 latest[name] = np.nan
-        latest["record"] = BEFORE
         last = np.full(nodes, -1)
         last[rows["node"]] = np.arange(len(rows))
-        has_row = last >= 0
-        places = last[has_row]
-        latest[has_row] = rows[places]
+        latest[last >= 0] = rows[last[last >= 0]]
         return latest
 
     def settle(self) -> None:
@@ -135,14 +131,8 @@ _VERDICTS: Final = 50
 _NAN: Final = float("nan")
 
 
-class SavedSamples(msgspec.Struct, frozen=True, kw_only=True):
-    """A PNG grid of generated images that a node saved, and the log record that reported it."""
-
-    record: int
-    path: str
-    iterations: int
-    count: int
-    columns: int
+SavedSamples = tuple[int, schema.SamplesSaved]
+"""A PNG grid of generated images that a node saved, after the number of its record."""
 
 
 class Timeline:
@@ -158,7 +148,7 @@ class Timeline:
         self.count = BEFORE
         """Records so far."""
         self.end_s = 0.0
-        self.traits, self.scorer = LogTraits(), ""
+        self.scorer = ""
         self.starts: list[tuple[int, schema.RunStarted]] = []
         """The first records of the logs, with their numbers."""
         self.births = Rows()
@@ -192,7 +182,7 @@ class Timeline:
         """Saved samples by node and iterations."""
         self._tables = [table for table in vars(self).values() if isinstance(table, Rows)]
         self._times = array("d")
-        self._index = _Index(self._is_born)
+        self._index = _Index(lambda: self.births.add((self.count,)))
         self._linked: dict[tuple[int, int], int] = {}
         """The row in `links` of each link that is still active."""
         self._links_made = 0
@@ -207,14 +197,11 @@ class Timeline:
         self._diverged: set[str] = set()
         self._handlers = self._handlers_by_kind()
         if overlay is not None:
-            self._begin(overlay)
+            ends = [self._index[node] for node in overlay.nodes]
+            for one, peers in zip(ends, overlay.neighbor_indices(), strict=True):
+                for other in peers:
+                    self._link(one, other)
         self.count = 0
-
-    def _begin(self, overlay: Overlay) -> None:
-        ends = [self._index[node] for node in overlay.nodes]
-        for one, peers in zip(ends, overlay.neighbor_indices(), strict=True):
-            for other in peers:
-                self._link(one, other)
 
     # -- queries -----------------------------------------------------------------------------------
 
@@ -252,8 +239,8 @@ class Timeline:
 
     def samples_of(self, node: str, end: int) -> list[SavedSamples]:
         """Returns the samples that a node saved within the first `end` records, oldest first."""
-        saved = (one for one in self.samples.get(node, {}).values() if one.record < end)
-        return sorted(saved, key=lambda one: one.record)
+        saved = (one for one in self.samples.get(node, {}).values() if one[0] < end)
+        return sorted(saved, key=itemgetter(0))
 
     def states(self, end: int) -> list[NodeState]:
         """Returns each node's state after the first `end` records, by all that is known now."""
@@ -319,9 +306,6 @@ class Timeline:
             "traffic": self._traffic,
         }
 
-    def _is_born(self) -> None:
-        self.births.add((self.count,))
-
     def _link(self, one: int, other: int) -> None:
         pair = (min(one, other), max(one, other))
         if pair not in self._linked:
@@ -377,7 +361,8 @@ class Timeline:
         It is also called for score records, because a node saves its best networks when it is
         scored.
         """
-        has_generator = node == COORDINATOR or self.traits.workers_generate
+        traits = traits_of(self.history.settings.get("algorithm"))
+        has_generator = node == COORDINATOR or traits.workers_generate
         has_generator = has_generator and "d" in networks_of(self.scorer)
         if has_generator and node not in self.samples and not self.history.has_stand_ins:
             self._picture(node, body.iterations, is_sampled=False)
@@ -409,13 +394,7 @@ class Timeline:
 
     def _samples_saved(self, node: str, body: schema.SamplesSaved) -> None:
         self._picture(node, body.iterations, is_sampled=True)
-        self.samples.setdefault(node, {})[body.iterations] = SavedSamples(
-            record=self.count,
-            path=body.path,
-            iterations=body.iterations,
-            count=body.count,
-            columns=body.columns,
-        )
+        self.samples.setdefault(node, {})[body.iterations] = self.count, body
         is_matrix = self.state.has_matrix_coordinator and COORDINATOR in self._index
         if is_matrix and COORDINATOR != node == next(iter(self.samples)):
             self._samples_saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
@@ -437,7 +416,6 @@ class Timeline:
 
     def _run_started(self, _: str, body: schema.RunStarted) -> None:
         self.starts.append((self.count, body))
-        self.traits = traits_of(self.history.settings.get("algorithm"))
         self.scorer = scorer_of(self.history.settings)
 
 

@@ -310,9 +310,8 @@ class WatchedRun:
         Equal news of several nodes make one line that counts them, so they are kept together.
         """
         lines = self.timeline.chronicle.run
-        low, high = (
-            bisect_left(lines, number, key=lambda news: news.id) for number in (first, end)
-        )
+        low = bisect_left(lines, first, key=lambda news: news.id)
+        high = bisect_left(lines, end, key=lambda news: news.id)
         begin = max(low, high - NEWS_MAX)
         while begin > low and lines[begin - 1].predicate == lines[begin].predicate != "":
             begin -= 1
@@ -349,7 +348,7 @@ class WatchedRun:
 
     def picture(self, node: str, iterations: int) -> Path | None:
         """Returns the PNG file of saved samples; `None` if it is missing or outside the run."""
-        saved = self.timeline.samples.get(node, {}).get(iterations)
+        _, saved = self.timeline.samples.get(node, {}).get(iterations, (0, None))
         if saved is None or not isinstance(self.log, RunDirectory):
             return None
         path = file_inside(self.log.path, self.log.path / saved.path)

@@ -258,12 +258,8 @@ def link_findings(run: Evidence, links: Sequence[MeasuredLink]) -> Iterator[Find
 def _is_one_sided(run: Evidence, pair: Pair) -> bool:
     """Returns whether a coordinator has only given up waiting for a worker that still had it."""
     worker = next((end for end in pair if end != COORDINATOR), "")
-    is_logged = COORDINATOR in pair and worker in run.nodes
-    return (
-        is_logged
-        and bool(run.contact(worker, COORDINATOR).joins)
-        and not run.lost(worker, COORDINATOR)
-    )
+    has_met = COORDINATOR in pair and run.contact(worker, COORDINATOR).joins > 0
+    return has_met and not run.lost(worker, COORDINATOR)
 
 
 def _healed_cuts(run: Evidence) -> dict[Pair, list[Span]]:
@@ -417,11 +413,7 @@ def _detour(run: Evidence, link: MeasuredLink) -> str:
     """Returns why a link is not direct, if it is not."""
     for node, peer in (link.ends, link.ends[::-1]):
         route = run.contact(node, peer).route
-        if (
-            route is not None
-            and peer not in run.callers
-            and route.outward in ("reverse", "relayed")
-        ):
+        if route and route.outward in ("reverse", "relayed") and peer not in run.callers:
             way = f"{quoted(route.relay)} relays" if route.relay else "it connects one way only"
             reason = f" ({printable(route.reason)})" if route.reason else ""
             return f"{quoted(node)} cannot reach {quoted(peer)}{reason}, so {way}"

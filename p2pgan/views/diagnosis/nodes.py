@@ -44,10 +44,7 @@ _REACH: Final = "check that it runs, and that its address can be reached"
 
 _RESTS: Final[Mapping[NodeState, tuple[str, str]]] = {
     "paused": ("was paused", "let it go on with `p2pgan node resume`"),
-    "asleep": (
-        "was asleep",
-        "keep its machine from sleeping, and its process from being suspended",
-    ),
+    "asleep": ("was asleep", "keep its machine from sleeping, and do not suspend its process"),
 }
 
 
@@ -222,6 +219,8 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
             return "never came", _REACH
         is_told = name in run.presence.accounts and not is_gone
         how = "was not training" if is_told else "was out of reach"
+        if length_s(run.rests(name, "dead")) > length_s(spans) / 2:
+            how = "was down"
         return f"{how} {spans_text(spans)}", _REACH if is_gone else "its own log tells why"
     if length_s(run.stalls[name]) > length_s(spans) / 2:
         return "stood still", "check whether its machine sleeps, swaps or has other work"

@@ -368,10 +368,8 @@ class Matrix(Drawing, frozen=True, tag="matrix"):
         brief = EngFormatter(sep="")
         if len(self.ids) <= _NUMBERED_MAX:
             for row, column in np.argwhere(values_NN):
-                value, ink = (
-                    values_NN[row, column],
-                    "white" if tones_NN[row, column] > 0.45 else INK,
-                )
+                value = values_NN[row, column]
+                ink = "white" if tones_NN[row, column] > 0.45 else INK
                 text = brief(float(f"{value:.2g}")) if value >= 1000 else f"{round(value, 2):.3g}"
                 axes.text(
                     int(column), int(row), text, color=ink, ha="center", va="center", fontsize=6.5

@@ -79,10 +79,7 @@ def graph_of(log: Log, format: str) -> Overlay:
         most = max((row["weight"] for row in rows), default=0) or 1
         rows = [row | {"penwidth": round(0.2 + 4 * row["weight"] / most, 2)} for row in rows]
     tables = {
-        "graph": {
-            "name": story.run or plan.name,
-            "family": plan.family,
-        },
+        "graph": {"name": state.run or plan.name, "family": plan.family},
         "nodes": [
             {"id": node, "measured_by": SIGNATURE}
             | labels.get(node, {})
@@ -117,7 +114,6 @@ class _Story:
     """Collects from a log each node's and edge's totals, and the periods in which it was active."""
 
     def __init__(self) -> None:
-        self.run = ""
         self._scorer = ""
         self._clock = RecordClock()
         self._scores: defaultdict[str, list[tuple[float, dict[str, float | None]]]]
@@ -127,7 +123,6 @@ class _Story:
         self._ways: defaultdict[Pair, list[Spell]] = defaultdict(list)
 
     def add(self, record: Record) -> None:
-        self.run = self.run or record.run
         self._clock.see(record)
         now_s = self._clock.since_s(record)
         node, body = record.node, record.body
@@ -155,9 +150,7 @@ class _Story:
             del fields["node"]
             fields |= {"rounds": node.rounds, "iterations": node.iterations} if node.rounds else {}
             if scores := state.history.latest.current.get(row.node):
-                own = (
-                    trained.get(row.node, scores) if scores.after else scores
-                )  # before a last step
+                own = trained.get(row.node, scores) if scores.after else scores  # before that step
                 fields |= {"fid": own.fid, "ms": own.ms}
             totals[row.node] = {
                 k: v for k, v in worded(fields, self._scorer).items() if v is not None

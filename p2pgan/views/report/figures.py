@@ -285,12 +285,9 @@ class Figures:
         made = {0: 0} | self._state.course.by_round
         for net, fit in group.spread.items():
             if net.lower() in names:
-                lines = [
-                    Line.plain("logged", ((one.round, one.logged) for one in fit.looks)),
-                    Line.plain(
-                        "by the mixing alone", ((one.round, one.predicted) for one in fit.looks)
-                    ),
-                ]
+                logged = [(one.round, one.logged) for one in fit.looks]
+                predicted = [(one.round, one.predicted) for one in fit.looks]
+                lines = [Line.plain("logged", logged), Line.plain("by the mixing alone", predicted)]
                 chart = Chart("rounds", f"distance of {names[net.lower()]}", lines, from_zero=True)
                 is_known = all(one.round in made for one in fit.looks)
                 yield self._on_both_axes(

@@ -16,9 +16,10 @@ from p2pgan.config.scorers import metrics_of, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.files import natural
 from p2pgan.record.rundir import Log, RunDirectory
-from p2pgan.record.schema import Record, RoundFinished, RunStarted, VectorMixed
+from p2pgan.record.schema import Record, RoundFinished, VectorMixed
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import bytes_text, count_text, figure_text
+from p2pgan.views.site_names import beginning_of
 from p2pgan.views.summary import RunSummary, summarise
 from p2pgan.views.terminal.tables import table
 
@@ -67,7 +68,6 @@ class _Rounds:
     """
 
     def __init__(self) -> None:
-        self.config: dict[str, Any] = {}
         self.losses: dict[tuple[int, str], list[Any]] = {}
         self.mixed: defaultdict[tuple[int, str], Counter[Any]] = defaultdict(Counter)
         self._finished: Counter[str] = Counter()
@@ -75,8 +75,6 @@ class _Rounds:
     def add(self, record: Record) -> None:
         node, body = record.node, record.body
         match body:
-            case RunStarted():
-                self.config = self.config or body.config
             case RoundFinished():
                 self._finished[node] = body.round
                 self.losses[body.round, node] = [body.loss_d, body.loss_g]
@@ -95,7 +93,7 @@ def compare(one: Log, other: Log) -> Difference:
     """
     rounds = _Rounds(), _Rounds()
     a, b = summarise(one, rounds[0]), summarise(other, rounds[1])
-    settings = [flat(_config(log, of)) for log, of in zip((one, other), rounds, strict=True)]
+    settings = [flat(_config(log)) for log in (one, other)]
     reasons = a.dropped_reasons.keys() | b.dropped_reasons.keys()
     parting = _parting(*rounds)
     return Difference(
@@ -115,13 +113,13 @@ def compare(one: Log, other: Log) -> Difference:
     )
 
 
-def _config(log: Log, rounds: _Rounds) -> dict[str, Any]:
+def _config(log: Log) -> dict[str, Any]:
     """Returns a run's settings from `run.toml`, or for a single log file those found in the log.
 
     `run.toml` is preferred, because logged settings include derived values, such as file paths,
     that differ between otherwise equal runs.
     """
-    config = log.read_run_toml() if isinstance(log, RunDirectory) else rounds.config
+    config = log.read_run_toml() if isinstance(log, RunDirectory) else beginning_of(log).config
     return {key: value for key, value in config.items() if key != RUN_TABLE}
 
 

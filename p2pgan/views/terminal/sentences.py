@@ -151,11 +151,9 @@ def words(kind: str, fields: Mapping[str, Any]) -> str:
 
 def weigh(record: Record) -> Weight:
     """Returns the importance of a record or of a `StatusChange`."""
-    return (
-        record.weight
-        if isinstance(record, StatusChange)
-        else weight_of(record.kind, fields_of(record))
-    )
+    if isinstance(record, StatusChange):
+        return record.weight
+    return weight_of(record.kind, fields_of(record))
 
 
 def text_of(record: Record, *, is_gan: bool = True) -> str:
@@ -389,9 +387,8 @@ def _of_round(kind: str, fields: Mapping[str, Any]) -> str:
     if kind == "evaluated":
         if metrics:
             return f"{progress}: test {', '.join(metrics)}"
-        loss, right = (
-            fields.get(a, fields.get(b)) for a, b in (("loss", "fid"), ("accuracy", "ms"))
-        )
+        loss = fields.get("loss", fields.get("fid"))
+        right = fields.get("accuracy", fields.get("ms"))
         suffix = f", accuracy {right:.3f}" if right is not None and right >= 0 else ""
         return f"{progress}: test loss {number_text(loss)}{suffix}"
     if not math.isfinite(math.nan if fields.get("fid") is None else fields["fid"]):
