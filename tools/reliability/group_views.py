@@ -10,6 +10,7 @@ need `--namespaces`, and so root and iproute2. `--browser` keeps a dashboard ope
 import argparse
 import gc
 import math
+import multiprocessing
 import os
 import random
 import runpy
@@ -31,7 +32,6 @@ from pathlib import Path
 
 from p2pgan.daemon import control
 from p2pgan.daemon.loop import Trainer
-from p2pgan.daemon.up.forks import listen, warm_up
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.views.report.page import report
 from p2pgan.views.summary import RunState
@@ -42,7 +42,8 @@ BLOWS = {"pause": "paused", "kill": "dead", "sleep": "asleep", "cut": ""}
 
 WITHIN_S = 10.0
 
-_FORKING = threading.Lock()
+_FORKS, _FORKING = multiprocessing.get_context("forkserver"), threading.Lock()
+_PRELOADED = ["tools.reliability.group_views", "p2pgan.cli.app", "p2pgan.daemon.up.supervisor"]
 
 SETTINGS = "--set dataset=digits --set exchange_every=1 --set score.times=1 --set score.samples=32"
 ROUND_S = 1.0
@@ -52,7 +53,6 @@ ROUND_S = 1.0
 def _command(words: list[str], folder: Path, said: Path, space: str) -> None:
     """Runs `p2pgan` in a fork of the server that has imported PyTorch."""
     gc.freeze()
-    listen()
     if space:
         with Path("/run/netns", space).open() as network:
             os.setns(network, os.CLONE_NEWNET)
@@ -61,8 +61,8 @@ def _command(words: list[str], folder: Path, said: Path, space: str) -> None:
     with said.open("ab") as file:
         os.dup2(file.fileno(), 1)
         os.dup2(file.fileno(), 2)
-    train = Trainer._train
-    Trainer._train = lambda *given: (time.sleep(ROUND_S), train(*given))[1]
+    # The rest counts as training. Against a round of milliseconds, a busy machine is a slow link.
+    Trainer._resize = lambda *_: time.sleep(ROUND_S)
     sys.argv = ["p2pgan", *words]
     runpy.run_module("p2pgan", run_name="__main__")
 
@@ -76,7 +76,7 @@ def until(is_done: Callable[[], object], what: str) -> None:
     while not is_done():
         if time.monotonic() > limit_s:
             raise TimeoutError(what)
-        time.sleep(2)
+        time.sleep(3)
 
 
 class Group:
@@ -119,7 +119,7 @@ class Group:
     def _fork(self, words: str, name: str, space: str = "") -> BaseProcess:
         given = words.split(), self.folder, self.folder / f"{name}.txt", space
         with _FORKING:
-            process = warm_up().Process(target=_command, args=given)
+            process = _FORKS.Process(target=_command, args=given)
             process.start()
         self._stack.callback(lambda: (process.kill(), process.join()))
         return process
@@ -269,6 +269,7 @@ def main() -> int:
     parser.add_argument("--keep", type=Path, help="where the runs stay (default: nowhere)")
     parser.add_argument("--jobs", type=int, default=1, help="the runs at a time")
     options = parser.parse_args()
+    _FORKS.set_forkserver_preload(_PRELOADED)
 
     def is_wrong(seed: int) -> bool:
         with tempfile.TemporaryDirectory() as temporary:
