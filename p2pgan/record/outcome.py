@@ -70,7 +70,7 @@ class NodeFacts:
         self.absences, self.is_alone = absences, has_neighbors
         self.stop: schema.NodeStopped | None = None
         self.came_after: set[str] = set()
-        """The neighbors that had finished before its first start."""
+        """The neighbors that had finished before its first start, or before it woke up."""
         self.confirmed: schema.Confirmed | None = None
         self.shares: Mapping[str, float] = {}
         """The nodes' shares in its last mean, where those are known."""
@@ -208,15 +208,20 @@ class Facts:
             awaited = () if self.has_partial_views else neighbors
             absences = Absences(awaited, are_workers=node == COORDINATOR)
             self.nodes[node] = NodeFacts(absences, has_neighbors=bool(neighbors))
-            stops = {peer: self.nodes[peer].stop for peer in self.nodes.keys() & neighbors}
-            over = {peer for peer, stop in stops.items() if stop and stop.reason == "finished"}
-            self.nodes[node].came_after = over
+            self._note_finished(node)
+        elif node in self.nodes and isinstance(body, schema.StateChanged) and body.slept_s:
+            self._note_finished(node)
         if isinstance(body, schema.PeerJoined):  # it may have joined the run
             self.members.add(body.peer)
         if isinstance(body, schema.NodeStopped) and self._interrupts_nothing(node, body):
             body = replace(body, reason="finished")
         if node in self.nodes:
             self.nodes[node].add(body)
+
+    def _note_finished(self, node: str) -> None:
+        for peer in self.nodes.keys() & self._neighbors.get(node, ()):
+            if (stop := self.nodes[peer].stop) and stop.reason == "finished":
+                self.nodes[node].came_after.add(peer)
 
     def _interrupts_nothing(self, node: str, stop: schema.NodeStopped) -> bool:
         """Returns whether a signal has stopped a node that had no training left since its start."""

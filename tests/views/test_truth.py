@@ -16,9 +16,9 @@ START, END = schema.NodeStarted(), schema.NodeStopped(reason="finished", iterati
 LOST = schema.PeerLost(peer="x", reason="silent")
 JOINED = schema.PeerJoined(peer="x")
 
-MENDED = (146, 395, 422, 499)
-"""A node that waits for swaps; a ring that two absences split for a while; and nodes that have
-finished before a paused neighbor, or before a late one."""
+MENDED = (146, 395, 422, 499, 740, 765)
+"""A node that waits for swaps; a ring that two absences split for a while; a worker's last round
+that is cut short; and nodes that have finished before a paused, late or sleeping neighbor."""
 
 
 @pytest.mark.parametrize("seed", [*range(int(os.environ.get("VIEW_SEEDS", "9"))), *MENDED])

@@ -133,6 +133,8 @@ class NodeTimes:
     usual_train_s: float = 0.0
     usual_s: float = 0.0
     """The sums over its usual rounds, which leave out the warm-up of a process and stalls."""
+    latest: tuple[float, int, float] = (0.0, 0, 0.0)
+    """The end, the iterations and the training time of the latest of these rounds."""
     stalls: list[Span] = field(default_factory=list)
     rested: list[Span] = field(default_factory=list)
     """The trainings of the rounds in which it has paused or slept."""
@@ -233,6 +235,12 @@ class Timings:
     def _stopped(self, name: str, node: NodeTimes, body: schema.NodeStopped, now_s: float) -> None:
         if body.reason == "finished":
             node.finished_s.append(now_s)
+        end_s, made, train_s = node.latest
+        if COORDINATOR in node.contacts and end_s == node.last_s and node.usual_rounds > 1:
+            # The run's end may have cut the last round short, and a worker counts it as whole.
+            usual_s = (node.usual_train_s - train_s) / (node.usual_iterations - made)
+            node.usual_train_s = usual_s * node.usual_iterations
+            node.latest = math.inf, 0, 0.0
         self._mark(name, node, body, now_s)
 
     def _averaged(self, name: str, node: NodeTimes, body: schema.Averaged, now_s: float) -> None:
@@ -375,8 +383,6 @@ def _count_merges(node: NodeTimes) -> None:
 
 def _time_round(node: NodeTimes, made: int, train_s: float, wait_s: float, now_s: float) -> None:
     """Counts a round of `made` iterations as a usual one, unless the node has stood still in it."""
-    if COORDINATOR in node.contacts and 2 * train_s < made * node.iteration_s:
-        return  # the run's end has cut it short, and a worker counts it as whole
     if train_s + wait_s > STALL_S and node.usual_rounds:
         # Long rounds in a row are those of a machine that has become slow.
         is_repeated = bool(node.stalls) and node.stalls[-1][1] >= node.last_s
@@ -391,3 +397,4 @@ def _time_round(node: NodeTimes, made: int, train_s: float, wait_s: float, now_s
     node.usual_iterations += made
     node.usual_train_s += train_s
     node.usual_s += now_s - node.last_s
+    node.latest = now_s, made, train_s
