@@ -68,6 +68,7 @@ ONLY_IN = {
     "huggingface_hub": ("gan/scoring/hub.py",),
     "pydicom": ("images/reading/dicom.py",),
     "tifffile": ("images/reading/tiff.py",),
+    "openpyxl": ("images/reading/side_files.py",),
     "PIL": ("data/", "images/"),
     "prometheus_client": ("daemon/http.py",),
     "xxhash": ("protocol/frames.py",),

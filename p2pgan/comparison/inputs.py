@@ -49,8 +49,12 @@ def keep_inputs(inputs: Inputs, directory: RunDirectory) -> None:
     write_text_atomic(directory.path / _FILE, msgspec.json.encode(inputs).decode())
 
 
-def check_inputs(today: Inputs, directory: RunDirectory) -> None:
-    """Raises `RecordError` if a finished run is known to have read other inputs than `today`."""
+def check_inputs(today: Inputs, directory: RunDirectory) -> bool:
+    """Returns whether a finished run is known to have read the inputs of `today`.
+
+    Raises:
+        RecordError: if it is known to have read others.
+    """
     then: Inputs = {}
     with suppress(OSError, msgspec.DecodeError):
         then = msgspec.json.decode((directory.path / _FILE).read_bytes(), type=dict[str, str])
@@ -61,3 +65,4 @@ def check_inputs(today: Inputs, directory: RunDirectory) -> None:
             at=str(directory.path.parent.parent),
             hint="undo the change, or choose a new folder with `--out`",
         )
+    return bool(then and today)

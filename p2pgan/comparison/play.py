@@ -54,6 +54,8 @@ from p2pgan.plan.extending import stored_config
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.situation import has_own_images
 from p2pgan.sim.output import Finished
+from p2pgan.text.notes import warn
+from p2pgan.text.wording import names_text
 from p2pgan.user_code import identity, is_own
 
 WAYS: Final = (DEFAULT, "gossip", "gossip-ind", "fl-gan", "md-gan", "standalone", "centralised")
@@ -159,13 +161,18 @@ def compare(
     inputs = {planned.cell.run: found for planned, found in resolved}
     spread = cluster and JobSpread(cluster, all_planned, directory, data_dir, watcher)
     manifest, _ = _state(base, design, all_planned, directory)  # errors come before a file is made
-    _check_unchanged(manifest, inputs, directory, data_dir)
+    unchecked = _check_unchanged(manifest, inputs, directory, data_dir)
     with _locked(directory):
         if not all(is_public(planned.config) for planned in all_planned):
             make_private(directory.path)
         if spread is None:
             check_no_jobs(directory)
         manifest, todo = _state(base, design, all_planned, directory)
+        if todo and unchecked:
+            warn(
+                "cannot tell whether the images or the overlay have changed since "
+                f"{names_text(unchecked)} trained; if so, choose a new folder with `--out`"
+            )
         directory.write(manifest)
         _sweep(manifest, directory)
         todo.sort(key=lambda planned: (planned.cell.seed, planned.cell.nodes))
@@ -225,14 +232,17 @@ def _stored_plan(cell: Cell, directory: ComparisonDirectory, data_dir: Path) -> 
 
 def _check_unchanged(
     manifest: Manifest, inputs: dict[str, Inputs], directory: ComparisonDirectory, data_dir: Path
-) -> None:
-    """Checks the inputs of all finished runs, also of those that this call does not name."""
+) -> list[str]:
+    """Checks the inputs of all finished runs, and returns the runs whose inputs are not known."""
+    unknown = []
     for cell in (cell for cell in manifest.cells if is_whole(directory.run(cell))):
         if cell.run not in inputs:
             inputs[cell.run] = {}
             with suppress(P2PGanError):  # its code or its files are not at hand
                 inputs[cell.run] = inputs_of(_stored_plan(cell, directory, data_dir))
-        check_inputs(inputs[cell.run], directory.run(cell))
+        if not check_inputs(inputs[cell.run], directory.run(cell)):
+            unknown.append(cell.run)
+    return unknown
 
 
 def _measure(

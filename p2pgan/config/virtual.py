@@ -184,7 +184,8 @@ class VirtualConfig(Table, frozen=True, kw_only=True):
     or all); `stop A …` (a crash); `sleep A …` (offline, keeping the state); `return A …`; `speed
     FACTOR A …` (times their first speed). An example: `["30 split 0 1", "90 heal"]`."""
     calm_s: Annotated[float, AMOUNT] = 0.0
-    """Seconds without faults at the end of `duration_s`, which show whether damage lasts."""
+    """Seconds without faults at the end of `minutes` or `duration_s`. They show whether damage
+    lasts."""
 
     def _check(self) -> None:
         latency(self.latency_s, "virtual.latency_s")

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple, TypeGuard, cast
 
 import numpy as np
 import torch
@@ -234,15 +234,19 @@ def step_metrics(cohort: Trainees, index: int) -> dict[str, float | None] | None
     return {**_step_in(cohort).metrics(index)} or None
 
 
+def has_averages(plan: Plan) -> TypeGuard[LoadedPlan]:
+    return isinstance(plan, LoadedPlan) and bool(plan.averages)
+
+
 def publish_averages(plan: Plan, cohort: Trainees, index: int) -> None:
     """Replaces the weights of a node's `Task` by its local moving averages, for the last step."""
-    if isinstance(plan, LoadedPlan) and plan.averages:
+    if has_averages(plan):
         _step_in(cohort).publish(index, plan.averages, _rows(plan, cohort, index))
 
 
 def follow_last_step(plan: Plan, cohort: Trainees, index: int) -> None:
     """Gives the local moving averages of a node's `Task` the weights of the last step."""
-    if isinstance(plan, LoadedPlan) and plan.averages:
+    if has_averages(plan):
         _step_in(cohort).follow(index, plan.averages, _rows(plan, cohort, index))
 
 

@@ -46,6 +46,13 @@ def test_a_changed_overlay_file_is_refused(compared, tmp_path):
         compared(overlay=overlay, seeds=[1])
 
 
+def test_a_run_whose_inputs_are_not_known_is_ranked_with_a_warning(compared, tmp_path):
+    compared(seeds=1)
+    next(tmp_path.glob("out/**/inputs.json")).unlink()
+    with pytest.warns(UserWarning, match="cannot tell whether the images or the overlay"):
+        assert len(compared(seeds=2).runs) == 2
+
+
 def brightness(fake, real, features):
     assert fake.shape[1:] == real.shape[1:]
     assert len(features(fake)) == len(fake)

@@ -2,7 +2,8 @@
 
 Like the average of `train.ema`, such a one takes its network's place in the last step, so that all
 nodes end with the same. It then leaves the node, and so it must prove to follow nothing but shared
-weights: from zero, one step must take it to a multiple of them.
+weights: from zero, each of some steps must take it to a multiple of them, or leave it. Its buffers
+never leave, and get the values of the shared ones.
 """
 
 from collections import defaultdict
@@ -25,6 +26,9 @@ _JITTER: Final = 0.01
 """Sets the shared weights apart from any private network that began as their copy."""
 
 _TOLERANCE: Final = 1e-5
+
+_STEPS: Final = 16
+"""Covers what a task does only now and then, such as lazy regularization."""
 
 
 def average_in(
@@ -63,18 +67,26 @@ def _copies(task: Task, entries: Sequence[Entry], name: str) -> Iterator[Average
 def _follows(
     task: Task, step: Callable[[Task], object], shared: Sequence[Entry], local: Sequence[Entry]
 ) -> bool:
+    has_followed = False
     with torch.no_grad():
-        for weights, average in zip(tensors_in(task, shared), tensors_in(task, local), strict=True):
+        for weights in tensors_in(task, shared):
             pattern = torch.arange(weights.numel()).cos().view(weights.shape)
             weights.add_(pattern.to(weights), alpha=_JITTER)
-            average.zero_()
-    before_P = _flat(task, shared)
-    step(task)
-    average_P = _flat(task, local)
-    return len(average_P) > 1 and any(
-        torch.dist(average_P / average_P.norm(), weights_P / weights_P.norm()) < _TOLERANCE
-        for weights_P in (before_P, _flat(task, shared))
-    )
+    for _ in range(_STEPS):
+        for average in tensors_in(task, local):
+            average.detach().zero_()
+        before_P = _flat(task, shared)
+        step(task)
+        if (average_P := _flat(task, local)).any():
+            candidates = before_P, _flat(task, shared)
+            if not any(_is_multiple(average_P, weights_P) for weights_P in candidates):
+                return False
+            has_followed = True
+    return has_followed
+
+
+def _is_multiple(a_P: Tensor, b_P: Tensor) -> bool:
+    return len(a_P) > 1 and bool(torch.dist(a_P / a_P.norm(), b_P / b_P.norm()) < _TOLERANCE)
 
 
 def _flat(task: Task, entries: Sequence[Entry]) -> Tensor:

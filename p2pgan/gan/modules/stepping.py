@@ -207,7 +207,8 @@ class OwnStep:
         self._idle.clear()
 
     def publish(self, node: int, averages: Mapping[int, Entry], rows: Sequence[Tensor]) -> None:
-        """Replaces a node's shared tensors, `rows`, by the local moving averages of them."""
+        """Replaces a node's shared parameters in `rows` by the local moving averages of them."""
+        averages = {place: one for place, one in averages.items() if not one.slot.is_buffer}
         values = values_in(self._nodes[node].task, [*averages.values()], self._layer.place)
         for place, average in zip(averages, values, strict=True):
             rows[place].copy_(average)

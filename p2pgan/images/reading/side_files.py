@@ -8,13 +8,13 @@ import csv
 import io
 import json
 import re
-import zlib
+import warnings
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
-from zipfile import BadZipFile, ZipFile
+from zipfile import ZipFile
 
 from p2pgan.images.reading.headers import column_key, is_id_column, is_of_a_patient, names_patients
 
@@ -26,14 +26,13 @@ SIDECARS: Final[Inside] = ("files beside the images",)
 _TABLES: Final = (".csv", ".tsv", ".jsonl", ".xlsx")
 _TEXTS: Final = (".json", ".xml", ".txt", ".yaml", ".yml")
 _HEAD_BYTES, _SIDECAR_BYTES_MAX, _WORKBOOK_BYTES_MAX = 1 << 13, 1 << 20, 1 << 27
+_UNPACKED_BYTES_MAX, _COLUMNS_MAX = 1 << 30, 1000
 
 _PROBED: Final = 20
 """So many files of one folder and suffix stand for all. Every table is looked at, however."""
 
 _KEY: Final = re.compile(r'"([^"\n]{1,40})"\s*:|<(\w{1,40})>')
 _KEY_OF_LINE: Final = re.compile(r"(?m)^ *(\w[\w ]{0,40})[:=]")
-_CELL: Final = re.compile(rb"<t(?: [^>]*)?>([^<\n]{1,40})</t>")
-_CELLS_IN: Final = re.compile(r"xl/(sharedStrings|worksheets/sheet1)\.xml")
 _EVERYDAY: Final = ("person", "case", "subject", "patients", "subjects", "participants")
 """Outside a header, these are as often a class or a count."""
 
@@ -54,19 +53,24 @@ class SideFile(NamedTuple):
             return self.read(most_bytes).replace(b"\0", b"").decode("utf-8-sig", "ignore")
         return ""
 
-    def head(self) -> str:
-        """Returns its first lines. Of a workbook, the first texts make a row below the header."""
+    def heads(self) -> list[str]:
+        """Returns its first lines, or those of each sheet of a workbook."""
         if self.suffix != ".xlsx":
-            return self.text(_HEAD_BYTES)
-        cells = []
-        with (
-            suppress(OSError, BadZipFile, EOFError, RuntimeError, zlib.error),
-            ZipFile(io.BytesIO(self.read(_WORKBOOK_BYTES_MAX))) as book,
-        ):
-            for name in filter(_CELLS_IN.fullmatch, book.namelist()):
-                with book.open(name) as part:
-                    cells += _CELL.findall(part.read(_HEAD_BYTES))
-        return ",\n," + b",".join(cells).decode(errors="ignore")
+            return [self.text(_HEAD_BYTES)]
+        with suppress(Exception):  # the parsers of a damaged workbook raise errors of any kind
+            return _first_rows(io.BytesIO(self.read(_WORKBOOK_BYTES_MAX)))
+        return []
+
+
+def _first_rows(workbook: io.BytesIO) -> list[str]:
+    import openpyxl  # few folders have a workbook
+
+    if sum(part.file_size for part in ZipFile(workbook).infolist()) > _UNPACKED_BYTES_MAX:
+        return []
+    with warnings.catch_warnings(action="ignore"):  # of styles and extensions that it drops
+        sheets = openpyxl.load_workbook(workbook, read_only=True, data_only=True).worksheets
+        heads = [[*one.iter_rows(1, _PROBED, 1, _COLUMNS_MAX, values_only=True)] for one in sheets]
+    return ["\n".join(",".join(map(str, filter(None, row))) for row in rows) for rows in heads]
 
 
 class Mention(NamedTuple):
@@ -87,7 +91,8 @@ def mentions(files: Iterable[SideFile], images: Iterable[Inside]) -> Iterator[Me
         is_probed = file.suffix in _TEXTS and seen[folder, file.suffix] <= _PROBED
         if is_probed or file.suffix in _TABLES:
             is_sidecar = (folder, stem) in stems
-            if column := _patients_in(file.head(), file.suffix, is_sidecar=is_sidecar):
+            named = (_patients_in(one, file.suffix, is_sidecar=is_sidecar) for one in file.heads())
+            if column := next(filter(None, named), ""):
                 yield Mention(file.inside, column)
 
 

@@ -454,7 +454,8 @@ class CohortWork(ScoredWork):
         """
         plan, generator_V = self._plan, self._networks["G"]
         trained_P = generator_V[: plan.model.generator.parameters]
-        if plan.config.train.ema and not plan.model.kind.slots and trained_P.isfinite().all():
+        has_average = plan.config.train.ema or own_step.has_averages(plan)
+        if has_average and not plan.model.kind.slots and trained_P.isfinite().all():
             self._set_aside = {_TRAINED: trained_P.clone()}
         for guard in self._guards.values():  # it may have trained on since its last merge
             guard.trained()

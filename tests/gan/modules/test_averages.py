@@ -9,6 +9,7 @@ from torch.optim.swa_utils import AveragedModel, get_ema_multi_avg_fn
 
 import p2pgan
 from p2pgan.config.toml import config_from
+from p2pgan.gan.checkpoint import load
 from p2pgan.plan.prepare import prepare
 
 pytestmark = pytest.mark.slow
@@ -59,6 +60,27 @@ class Private(Averaged):
         self.ema.bias.lerp_(real[0], 0.001)
 
 
+class SeldomPrivate(Averaged):
+    steps = 0
+
+    def update(self, real):
+        super().update(real)
+        self.steps += 1
+        if self.steps % 4 == 0:
+            self.ema.bias.lerp_(real[0], 0.001)
+
+
+class Anchored(Averaged):
+    def __init__(self):
+        super().__init__()
+        self.net.register_buffer("anchor", torch.zeros(64))
+        self.ema.register_buffer("anchor", torch.zeros(64))
+
+    def update(self, real):
+        super().update(real)
+        self.ema.anchor.copy_(real[0])
+
+
 def averages(task, **settings):
     run = p2pgan.simulate(model=task, **RUN | settings)
     weights = [run.task(node).ema.parameters() for node in "012"]
@@ -85,7 +107,23 @@ def test_that_average_is_the_mean_of_the_nodes_own():
     torch.testing.assert_close(averages(Averaged)[0], own.mean(0), rtol=0, atol=1e-6)
 
 
-def test_a_copy_that_also_follows_real_images_stays_at_its_node():
+@pytest.mark.parametrize("task", [Private, SeldomPrivate])
+def test_a_copy_that_also_follows_real_images_stays_at_its_node(task):
     with pytest.warns(UserWarning, match="`sample` needs `ema`"):
-        kept = averages(Private)
-    assert kept.equal(averages(Private, final="none"))
+        kept = averages(task)
+    assert kept.equal(averages(task, final="none"))
+
+
+@pytest.mark.parametrize("clock", ["lockstep", "virtual"])
+def test_the_buffers_of_an_average_never_leave(clock):
+    run = p2pgan.simulate(model=Anchored, clock=clock, **RUN)
+    assert run.task("0").ema.weight.equal(run.task("1").ema.weight)
+    assert not run.task("0").net.anchor.any()
+
+
+def test_a_node_keeps_its_trained_weights_for_a_longer_run(tmp_path):
+    run = p2pgan.simulate(model=Averaged, clock="virtual", out=tmp_path / "run", **RUN)
+    saved = load(tmp_path / "run/nodes/0/checkpoint.safetensors", None)
+    weights = run.task("0").net.weight.flatten()
+    assert torch.isin(weights, saved.vectors["G"]).all()
+    assert not torch.isin(weights, saved.kept["G.trained"]).all()

@@ -4,9 +4,9 @@ import io
 import json
 import random
 import shutil
-import zipfile
 
 import numpy as np
+import openpyxl
 import pytest
 from PIL import Image
 
@@ -84,17 +84,22 @@ def test_named_patients_are_counted_or_asked_about(root, monkeypatch, seed):
     assert read(root, together="file")[0] == COUNT
 
 
-@pytest.mark.parametrize("part", ["sharedStrings", "worksheets/sheet1"])
-@pytest.mark.parametrize("column", ["Patient ID", "remark"])
-def test_a_workbook_that_names_patients_is_asked_about(root, part, column):
-    cells = "".join(f'<t xml:space="preserve">{text}</t>' for text in ("file", column, *ROWS[0]))
-    with zipfile.ZipFile(root / "cohort.xlsx", "w", zipfile.ZIP_DEFLATED) as book:
-        book.writestr(f"xl/{part}.xml", f"<sst>{cells}</sst>")
-    (root / "damaged.xlsx").write_bytes(b"PK")
+@pytest.mark.parametrize("sheet", [0, 1])
+@pytest.mark.parametrize("column", ["Patient ID", "subject", "remark"])
+def test_a_workbook_that_names_patients_is_asked_about(root, sheet, column):
+    book = openpyxl.Workbook()
+    book.create_sheet("second")
+    book.active.cell(30, 1, "a long note " * 1000)
+    for number, row in enumerate([["Our cohort"], [], ["file", column], *ROWS], 1):
+        for place, text in enumerate(row, 1):
+            book.worksheets[sheet].cell(number, place, text)
+    book.save(path := root / "cohort.xlsx")
+    (root / "empty.xlsx").write_bytes(b"PK")
+    (root / "damaged.xlsx").write_bytes(path.read_bytes()[1:])
     if column == "remark":
         assert read(root)[0] == COUNT
     else:
-        with pytest.raises(ChoiceError, match=r"`cohort\.xlsx` has `Patient ID`"):
+        with pytest.raises(ChoiceError, match=rf"`cohort\.xlsx` has `{column}`"):
             read(root)
 
 
