@@ -82,6 +82,10 @@ class Accounts:
         if not isinstance(body, Account):
             self._presence.add(self._site, body, now)
 
+    def rewind(self, iterations: int) -> None:
+        """Forgets the training beyond the checkpoint from which the site starts again."""
+        self._progress = self._progress[0] if iterations else 0, iterations
+
     def follow(self, body: object, now: float) -> list[Send]:
         """Takes a record that the site is writing, and returns what the neighbors should hear."""
         self.note(body, now)

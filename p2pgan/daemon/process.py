@@ -150,6 +150,8 @@ def _run_locked(
                 accounts = Accounts(launch.node, overlay.nodes, parts.machine.ready)
             log.expect(parts.neighbors, launch, plan, accounts)
             log.begin(launch, plan, place.resumption)
+            if accounts is not None:
+                accounts.rewind(place.resumption.checkpoint.iterations if place.resumption else 0)
             services = Services(
                 record=log,
                 chunk_bytes=settings.chunk_bytes,

@@ -64,6 +64,13 @@ def test_a_site_that_returns_hears_what_it_has_missed():
     assert group.seen["2"].changes("0") == [(10, "paused")]
 
 
+def test_a_restarted_site_tells_only_the_training_that_it_has_kept():
+    accounts = Accounts("b", "ab", lambda: ["a"])
+    accounts.note(schema.RoundFinished(round=11, iterations=220), 0)
+    accounts.rewind(100)
+    assert accounts.due(1)[0].message.account.iterations == 100
+
+
 def test_accounts_of_strangers_are_dropped_and_a_flood_is_cut_short():
     ours, told = Accounts("a", "abc", list), told_by("b", "abc")
     assert ours.hear("b", told_by("z", "az"), 0) == (None, [])

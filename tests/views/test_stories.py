@@ -14,7 +14,7 @@ from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import RecordError
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory, note_waiting
-from p2pgan.views.report.page import report
+from p2pgan.views.report.page import report, tiles
 from p2pgan.views.summary import RunState, summarise
 from p2pgan.views.terminal.overview import summary_text
 from p2pgan.views.vectors.mixing import mixing_of
@@ -83,6 +83,16 @@ def test_the_vote_tells_a_site_that_the_others_have_finished(site):
     run = site(schema.Confirmed(holders=3, members=3, nodes=["a", "b", "c"]), END)
     assert watch(run).state(None)["nodes"]["status"] == ["finished"] * 3
     assert (glance(watch(run), None).title, glance(watch(run), None).troubles) == ("Finished", {})
+
+
+def test_the_traffic_that_others_tell_of_is_not_called_images(site):
+    told = {"valid_s": 9, "round": 1, "iterations": 20, "states": [(1, "up")], "lost": []}
+    run = site(schema.Account(site="b", links={"c": (1, 900, 0, 0)}, other_bytes=0, **told))
+    (traffic,) = (one for one in tiles(summarise(run), {}) if one.name == "Traffic")
+    assert (traffic.value, traffic.notes[1:]) == (
+        "1.5 kB",
+        ["2 vectors sent, 0 dropped by this log"],
+    )
 
 
 def test_one_log_gives_no_mixing_of_the_group(site):

@@ -16,9 +16,10 @@ START, END = schema.NodeStarted(), schema.NodeStopped(reason="finished", iterati
 LOST = schema.PeerLost(peer="x", reason="silent")
 JOINED = schema.PeerJoined(peer="x")
 
-MENDED = (146, 395, 422, 499, 740, 765)
+MENDED = (146, 395, 422, 499, 740, 765, 898)
 """A node that waits for swaps; a ring that two absences split for a while; a worker's last round
-that is cut short; and nodes that have finished before a paused, late or sleeping neighbor."""
+that is cut short; nodes that have finished before a paused, late or sleeping neighbor; and one
+that a late node never reaches."""
 
 
 @pytest.mark.parametrize("seed", [*range(int(os.environ.get("VIEW_SEEDS", "9"))), *MENDED])

@@ -94,7 +94,7 @@ export class Run extends EventTarget {
   /** A node's figure. Without its log, only its accounts tell any, and the others are `null`. */
   figure(key, index) {
     const value = this.nodes[key]?.[index];
-    if (!this.unlogged?.has(this.nodes.ids[index])) return value;
+    if (key === "ids" || !this.unlogged?.has(this.nodes.ids[index])) return value;
     return (["round", "iterations"].includes(key) && value) || null;
   }
 

@@ -198,14 +198,19 @@ def _transfer(run: Evidence, pair: Pair) -> tuple[float, float]:
         ways = [contact.replies for contact in contacts if contact.replies and run.is_paired]
     if not ways:
         return 0.0, 0.0
-    times_s, sizes = zip(*map(_usual, ways), strict=True)
+    times_s, sizes = zip(*(_usual(way, 2 if run.is_virtual else 4) for way in ways), strict=True)
     return max(0.0, fmean(times_s)), fmean(sizes)
 
 
-def _usual(transfers: Sequence[tuple[float, int]]) -> tuple[float, int]:
-    """Returns the median seconds and bytes of the larger vectors, which show the bandwidth."""
+def _usual(transfers: Sequence[tuple[float, int]], part: int) -> tuple[float, int]:
+    """Returns the seconds and bytes of a larger vector, which shows the bandwidth.
+
+    It is the slowest of the fastest `1 / part` of them. A busy machine delays many vectors, but
+    none crosses faster than its link allows, so real time takes a quartile for the median.
+    """
     least_bytes = fmean(size for _, size in transfers) / 2
-    return median_low([one for one in transfers if one[1] >= least_bytes] or transfers)
+    large = sorted([one for one in transfers if one[1] >= least_bytes] or transfers)
+    return large[(len(large) - 1) // part]
 
 
 def _latency_s(run: Evidence, pair: Pair) -> float:

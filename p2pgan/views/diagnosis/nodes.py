@@ -216,7 +216,7 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
         return f"{how} after a resume", "resume all nodes together, or raise `daemon.wait_s`"
     if name not in run.nodes:
         if length_s(spans) >= run.duration_s:
-            return "never came", _REACH
+            return "was out of reach throughout", _REACH
         is_told = name in run.presence.accounts and not is_gone
         how = "was not training" if is_told else "was out of reach"
         if length_s(run.rests(name, "dead")) > length_s(spans) / 2:

@@ -139,9 +139,10 @@ def tiles(summary: RunSummary, result: Mapping[str, Any]) -> list[Tile]:
         headlines.append(Tile(name="Consensus distance", value=figure_text(g), notes=notes))
     if summary.payload_bytes:
         notes = [summary.traffic.partition(" sent")[2].lstrip(", ")]
-        notes.append(f"{summary.sent:,} vectors sent, {summary.dropped:,} dropped")
-        if others := summary.payload_bytes - summary.bytes_sent:
-            notes.append(f"images, feedback and keys: {bytes_text(others)}")
+        whose = " by this log" * any(node.source == "account" for node in summary.nodes)
+        notes.append(f"{summary.sent:,} vectors sent, {summary.dropped:,} dropped{whose}")
+        if others := sum(one.payload_bytes for one in summary.unrecorded.values()):
+            notes.append(f"images, feedback and keys: {bytes_text(others)}{whose}")
         headlines.append(Tile(name="Traffic", value=bytes_text(summary.payload_bytes), notes=notes))
     if summary.records:
         notes = [f"virtual: {duration_text(summary.virtual_s)}"] if summary.virtual_s else []

@@ -70,6 +70,14 @@ def test_a_tapped_link_tells_what_has_crossed_it_by_the_moment_shown(site, show,
     expect(details).to_be_hidden()
 
 
+def test_a_site_without_a_log_has_its_name_in_the_table(site, show, folder):
+    run = folder.add("demo")
+    run.write("a", VectorSent(peer="far", round=2, nets=["G"], bytes=9, exchange="a.1.1"), 21)
+    row = show(f"{site}#demo").get_by_role("row").filter(has_text="unknown")
+    expect(row.get_by_role("cell").last).to_have_text("–")
+    expect(row.get_by_role("button")).to_have_text("far")
+
+
 def test_a_comparison_shows_its_traffic_and_time_on_a_phone(site, show, folder):
     folder.plan("grid", 1)
     folder.add("grid/runs/s0")

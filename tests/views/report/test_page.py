@@ -19,6 +19,7 @@ from p2pgan.record.schema import (
     RunStarted,
     SamplesSaved,
     Scores,
+    Tally,
     VectorDropped,
     VectorReceived,
     VectorSent,
@@ -235,7 +236,8 @@ def test_it_says_whether_the_run_learned(fids, told, tmp_path, write):
 
 
 def test_the_tiles_of_distance_and_traffic_keep_their_figures_apart(run):
-    summary = replace(summarise(run), payload_bytes=1140)
+    batches = {"batches": Tally(messages=1, payload_bytes=700)}
+    summary = replace(summarise(run), payload_bytes=1140, unrecorded=batches)
     shown = {tile.name: (tile.value, tile.notes[-1]) for tile in tiles(summary, {})}
     assert shown["Consensus distance"] == ("2.00", "discriminators: 4.00")
     assert shown["Traffic"] == ("1.1 kB", "images, feedback and keys: 700 B")
