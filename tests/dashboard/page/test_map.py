@@ -73,7 +73,7 @@ def test_a_tapped_link_tells_what_has_crossed_it_by_the_moment_shown(site, show,
 def test_a_site_without_a_log_has_its_name_in_the_table(site, show, folder):
     run = folder.add("demo")
     run.write("a", VectorSent(peer="far", round=2, nets=["G"], bytes=9, exchange="a.1.1"), 21)
-    row = show(f"{site}#demo").get_by_role("row").filter(has_text="unknown")
+    row = show(f"{site}#demo").get_by_role("row").filter(has_text="far")
     expect(row.get_by_role("cell").last).to_have_text("–")
     expect(row.get_by_role("button")).to_have_text("far")
 
