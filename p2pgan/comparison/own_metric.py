@@ -49,7 +49,9 @@ def check_metric(metric: Metric, plan: LoadedPlan) -> None:
     if plan.model.objective is not None or not plan.scoring.can_score:
         message = "a metric needs a generator of images, and test images"
         raise ConfigError(message=message, at="--metric", hint="a `Task` is ranked by `evaluate`")
-    _rated(metric, plan, plan.scoring.real_images(_count(plan)))
+    if not math.isfinite(value := _rated(metric, plan, plan.scoring.real_images(_count(plan)))):
+        expected = "`metric(fake, real, features)` to give real images a finite number"
+        raise ConfigError(expected=expected, got=f"`{value}`", at=metric.place)
 
 
 def add_metric(metric: Metric, plan: LoadedPlan, directory: RunDirectory) -> None:

@@ -124,7 +124,8 @@ class OwnMessages:
         message = {name: one.to(own_P.device, copy=True) for name, one in entries.items()} | values
         read = self.code.algorithm.read or _vector
         place = defined_at(self.code.algorithm.read or self.code.algorithm.send) or self.code.place
-        with blamed("`read` to take the message, or else an entry named `vector`", place):
+        expected = "an entry named `vector`" if read is _vector else "`read` to take the message"
+        with blamed(expected, place):
             made = read(own_P.detach().clone(), message)
         return Received(checked_vector(made, [own_P], "`read` function", place), values)
 

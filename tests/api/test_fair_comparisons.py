@@ -74,3 +74,8 @@ def test_a_wrong_metric_costs_no_training(compared, tmp_path, metric):
     with pytest.raises(p2pgan.ConfigError, match="to return a number"):
         compared(nodes=2, metric=metric)
     assert not (tmp_path / "out").exists()
+
+
+def test_a_metric_that_gives_no_finite_number_is_refused(compared):
+    with pytest.raises(p2pgan.ConfigError, match="a finite number"):
+        compared(nodes=2, metric=lambda fake, real, features: float("nan"))
