@@ -108,6 +108,14 @@ def test_a_paused_site_is_called_paused(site):
     assert summarise(run).nodes[0].ending == "paused"
 
 
+def test_reconnecting_after_a_sleep_is_no_cut(site):
+    woken = schema.StateChanged(state="up", slept_s=5)
+    rounds = [replace(ROUND, round=n, iterations=20 * n, train_s=1) for n in range(2, 9)]
+    lost, met = schema.PeerLost(peer="b", reason="disconnected"), schema.PeerJoined(peer="b")
+    state = RunState.read(site(rounds[0], woken, lost, *rounds[1:4], met, *rounds[4:]))
+    assert "healed_cut" not in [one.kind for one in state.diagnosis().findings]
+
+
 def test_a_site_that_dials_out_by_plan_holds_nothing_back(site):
     ways = {"outward": "reverse", "inward": "direct"}
     run = site(*(schema.LinkChanged(peer=peer, **ways) for peer in "bc"))

@@ -279,8 +279,9 @@ def _healed_cuts(run: Evidence) -> dict[Pair, list[Span]]:
         for loss in united(ours + theirs):
             # Each end knows only that the link worked before and after its own loss.
             both = common(common([loss], ours), theirs) or [loss]
-            # A loss lasts a little longer than an absence that has caused it.
-            least_s = _RECONNECT_S if common([loss], away) else 2 * run.noise_s
+            # A loss outlasts an absence that has caused it, and a sleeper notices it on waking.
+            is_caused = common([(loss[0] - 2 * run.noise_s, loss[1])], away)
+            least_s = _RECONNECT_S if is_caused else 2 * run.noise_s
             parts = without(both, away)
             cuts += [one for one in parts if length_s(common([one], run.training)) > least_s]
         if cuts and cuts[-1][1] < math.inf:
