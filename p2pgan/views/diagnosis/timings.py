@@ -383,6 +383,8 @@ def _count_merges(node: NodeTimes) -> None:
 
 def _time_round(node: NodeTimes, made: int, train_s: float, wait_s: float, now_s: float) -> None:
     """Counts a round of `made` iterations as a usual one, unless the node has stood still in it."""
+    if COORDINATOR in node.contacts and 2 * train_s < made * node.iteration_s:
+        return  # its coordinator has cut it short, and a worker counts it as whole
     if train_s + wait_s > STALL_S and node.usual_rounds:
         # Long rounds in a row are those of a machine that has become slow.
         is_repeated = bool(node.stalls) and node.stalls[-1][1] >= node.last_s
