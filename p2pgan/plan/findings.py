@@ -99,13 +99,15 @@ class RunVerdicts:
 
     def on(self, checkpoint: Path) -> list[Verdict]:
         """Returns the verdicts that bear on one of the run's checkpoints."""
-        header = about_of(checkpoint)
-        verdicts = _in_header(header, checkpoint) + self._verdicts
+        verdicts = _in_header(about_of(checkpoint), checkpoint) + self._verdicts
         if not self._is_run:
-            verdicts += earlier.searches([checkpoint], _FOUND_BY_SEARCH)
-        if header and header.iterations > max(release.searched_until(verdicts), ITERATIONS_MIN - 1):
+            return [*dict.fromkeys([*verdicts, *earlier.searches([checkpoint], _FOUND_BY_SEARCH)])]
+        is_personal = checkpoint.stem == "personal"
+        # Fine-tuned networks are as suspect as the last ones, from which they come.
+        trained = about_of(checkpoint.with_stem("checkpoint") if is_personal else checkpoint)
+        searched = max(release.searched_until(verdicts), ITERATIONS_MIN - 1)
+        if trained and trained.iterations > searched:
             verdicts += self._if_unsearched
-        is_personal = checkpoint.stem == "personal" or not self._is_run
         return [one for one in dict.fromkeys(verdicts) if is_personal or not one.is_personal]
 
 

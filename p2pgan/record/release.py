@@ -134,8 +134,9 @@ def by_site(verdicts: Sequence[Verdict], generator: str) -> dict[str, Verdict]:
 
 
 def searched_until(verdicts: Sequence[Verdict]) -> int:
-    """Returns the iterations up to which this machine has looked for copies, or -1."""
-    return max((one.iterations for one in verdicts if one.iterations), default=-1)
+    """Returns the iterations up to which this machine has searched the shared networks, or -1."""
+    searches = (one for one in verdicts if one.iterations and not one.is_personal)
+    return max((one.iterations for one in searches), default=-1)
 
 
 def shown_until(directory: RunDirectory) -> float:

@@ -98,11 +98,6 @@ def personalise(
             }
             for whose, judge in judges.items()
         }
-    if findings.has_verdicts(run.config):
-        until = max(networks.iterations for networks in personal.values())
-        verdicts.append(
-            Verdict(outcome="no leak found", check="search", iterations=until, is_personal=True)
-        )
     for verdict in verdicts:
         findings.record(run.directory, verdict)
     for node, networks in personal.items():
