@@ -560,7 +560,8 @@ class VirtualSettings(TypedDict, total=False):
     or all); `stop A …` (a crash); `sleep A …` (offline, keeping the state); `return A …`; `speed
     FACTOR A …` (times their first speed). An example: `["30 split 0 1", "90 heal"]`."""
     calm_s: float
-    """Seconds without faults at the end of `duration_s`, which show whether damage lasts."""
+    """Seconds without faults at the end of `minutes` or `duration_s`. They show whether damage
+    lasts."""
 
 
 class DaemonSettings(TypedDict, total=False):

@@ -39,15 +39,9 @@ from p2pgan.plan.images import (
 )
 from p2pgan.plan.implied import declared_classes, with_batch, with_model
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.reading import (
-    has_secrets,
-    patient_limit,
-)
+from p2pgan.plan.reading import has_secrets, patient_limit
 from p2pgan.plan.systems import system_of
-from p2pgan.plan.validation import (
-    check_enough,
-    check_fits,
-)
+from p2pgan.plan.validation import check_enough, check_fits
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.notes import Say, unheard
 

@@ -8,15 +8,10 @@ from p2pgan.config.values import check
 from p2pgan.data.datasets import OWN, kind_of
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import USUAL_MODEL, fitting_model, model
-from p2pgan.plan.images import (
-    resizes_built_in,
-)
+from p2pgan.plan.images import resizes_built_in
 from p2pgan.plan.own_step import completed
 from p2pgan.plan.plan import classes_of
-from p2pgan.plan.reading import (
-    held_images,
-    with_masks,
-)
+from p2pgan.plan.reading import held_images, with_masks
 
 
 def with_batch(config: RunConfig) -> RunConfig:

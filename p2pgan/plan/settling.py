@@ -36,19 +36,10 @@ from p2pgan.plan.implied import declared_classes, with_batch, with_model
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_step import plan_class, streams_of
 from p2pgan.plan.plan import model_of
-from p2pgan.plan.reading import (
-    can_stretch,
-    check_apart,
-    check_masks,
-    has_secrets,
-)
+from p2pgan.plan.reading import can_stretch, check_apart, check_masks, has_secrets
 from p2pgan.plan.scheduled import with_schedule
 from p2pgan.plan.systems import system_of
-from p2pgan.plan.validation import (
-    check_buffer,
-    check_privacy,
-    check_settings,
-)
+from p2pgan.plan.validation import check_buffer, check_privacy, check_settings
 from p2pgan.text.notes import Say, unheard
 
 

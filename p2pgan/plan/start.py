@@ -15,12 +15,7 @@ import torch
 from p2pgan import __version__
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import (
-    RUN_TABLE,
-    all_settings,
-    to_toml,
-    without_places,
-)
+from p2pgan.config.toml import RUN_TABLE, all_settings, to_toml, without_places
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.datasets import OWN, is_public
 from p2pgan.errors import ConfigError, RecordError

@@ -44,6 +44,9 @@ DIRECTIONS: dict[str, Direction] = {
 """The direction of each kind of vector, with the kinds of a training round first. All other kinds
 are control messages, which go in any direction and have no payload."""
 
+_RECORDED_AS_MIX: Final = frozenset({"average", "judge", "adopt"})
+"""The kinds of the last step, whose vectors a daemon records without a purpose."""
+
 COUNTED: Final = tuple(kind for kind in UNRECORDED if COORDINATOR in DIRECTIONS[kind])
 """Kinds of message between a coordinator and its workers that only `traffic` records show."""
 
@@ -142,6 +145,9 @@ class MessageCounts:
         `vectors` has the kinds that count by their own records.
         """
         sums = self._sums | {k: [one.messages, one.payload_bytes] for k, one in vectors.items()}
+        unnamed = _RECORDED_AS_MIX - vectors.keys() if "mix" in vectors else ()
+        for kind in sums.keys() & unnamed:
+            sums["mix"] = [max(0, a - b) for a, b in zip(sums["mix"], sums[kind], strict=True)]
         kinds, headers = {}, self.header_bytes
         for kind in [*(k for k in DIRECTIONS if k in sums), *sorted(sums.keys() - DIRECTIONS)]:
             messages, payload_bytes = sums[kind]

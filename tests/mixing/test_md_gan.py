@@ -7,13 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.mixing.coordinator import (
-    batch_count,
-    batches_of,
-    first_places,
-    moved,
-    replacement,
-)
+from p2pgan.mixing.coordinator import batch_count, batches_of, first_places, moved, replacement
 
 SEEDS = st.integers(0, 2**32)
 

@@ -11,13 +11,7 @@ from hypothesis import strategies as st
 
 from p2pgan.errors import OverlayError
 from p2pgan.mixing import peer_selection
-from p2pgan.mixing.peer_selection import (
-    everyone,
-    matching,
-    permutation,
-    push,
-    push_targets,
-)
+from p2pgan.mixing.peer_selection import everyone, matching, permutation, push, push_targets
 
 
 def rng(seed=0):

@@ -16,12 +16,7 @@ from p2pgan.mixing.averaging import Averaging, SumWeights
 from p2pgan.mixing.coordinator import first_places, moved
 from p2pgan.node.machine_inputs import KnownMembers, neighbors_of
 from p2pgan.node.md_gan import Parties
-from p2pgan.node.roles import (
-    assemble,
-    check_algorithm,
-    machine_inputs,
-    whole_overlay,
-)
+from p2pgan.node.roles import assemble, check_algorithm, machine_inputs, whole_overlay
 from p2pgan.node.saving import Resumption, SealedState, WorkState
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork

@@ -1,12 +1,7 @@
 import pytest
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay.addresses import (
-    address_at,
-    check_address,
-    check_place,
-    numbered_addresses,
-)
+from p2pgan.overlay.addresses import address_at, check_address, check_place, numbered_addresses
 
 
 @pytest.mark.parametrize(

@@ -4,15 +4,7 @@ import pytest
 
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.layout import (
-    NODE_SHARE,
-    along,
-    bends,
-    curves,
-    form_of,
-    gap,
-    positions,
-)
+from p2pgan.overlay.layout import NODE_SHARE, along, bends, curves, form_of, gap, positions
 
 
 def family(spec, nodes):

@@ -26,13 +26,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Tally
 from p2pgan.results.conclusion import holders, unusable
 from p2pgan.results.saved import Run
-from p2pgan.results.summary import (
-    Ensemble,
-    Outcome,
-    Standings,
-    consensus_record,
-    site_coverage,
-)
+from p2pgan.results.summary import Ensemble, Outcome, Standings, consensus_record, site_coverage
 from p2pgan.results.summary import summary as summarised
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.views.summary import summarise

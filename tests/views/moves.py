@@ -2,14 +2,7 @@
 
 from datetime import UTC, datetime
 
-from p2pgan.record.schema import (
-    SCHEMA,
-    Record,
-    RoundFinished,
-    VectorMixed,
-    VectorSent,
-    kind_of,
-)
+from p2pgan.record.schema import SCHEMA, Record, RoundFinished, VectorMixed, VectorSent, kind_of
 from p2pgan.types import NETS
 from p2pgan.views.report.figures import Figures, ReportData
 from p2pgan.views.summary import RunState

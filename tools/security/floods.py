@@ -20,16 +20,7 @@ from tools.reliability.chaos import Chaos
 from tools.reliability.runs import Asked, Outcome
 from tools.security import zmtp
 from tools.security.intruder import CHUNK_BYTES, Frames, Intruder, header_only
-from tools.security.siege import (
-    HONEST,
-    VICTIM,
-    Memory,
-    besieged,
-    lives,
-    paced,
-    paused,
-    served_s,
-)
+from tools.security.siege import HONEST, VICTIM, Memory, besieged, lives, paced, paused, served_s
 
 # -- frames that are wrong -------------------------------------------------------------------------
 

@@ -43,11 +43,7 @@ from p2pgan.gan.scoring.leaks import (
 from p2pgan.gan.scoring.quality import Manifold, precision_recall
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import activations
-from p2pgan.gan.scoring.search import (
-    DUPLICATE_MAX,
-    Matches,
-    in_parts,
-)
+from p2pgan.gan.scoring.search import DUPLICATE_MAX, Matches, in_parts
 from p2pgan.gan.scoring.utility import Labels
 from p2pgan.images.audit.copying import LOOKED_UP, CopyCheck
 from p2pgan.pixels import ImagesU8, to_float, to_uint8

@@ -19,12 +19,7 @@ from p2pgan.daemon.up.supervisor import UpOptions
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.node.replay import play_run
 from p2pgan.record.rundir import RunDirectory, records_of
-from p2pgan.record.schema import (
-    Agreed,
-    NodeStarted,
-    NodeStopped,
-    VectorSent,
-)
+from p2pgan.record.schema import Agreed, NodeStarted, NodeStopped, VectorSent
 from p2pgan.results.saved import Run
 from p2pgan.views.summary import summarise
 from p2pgan.views.vectors.exchanges import tally

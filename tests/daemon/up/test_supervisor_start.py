@@ -9,13 +9,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import with_settings
 from p2pgan.daemon.directory import name_of
 from p2pgan.daemon.up import supervisor
-from p2pgan.daemon.up.supervisor import (
-    UpOptions,
-    config_of,
-    hold_port,
-    ports_of,
-    reserve_ports,
-)
+from p2pgan.daemon.up.supervisor import UpOptions, config_of, hold_port, ports_of, reserve_ports
 from p2pgan.errors import ConfigError, RecordError, TransportError
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.start import begin

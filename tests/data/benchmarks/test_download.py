@@ -14,12 +14,7 @@ import pytest
 
 from p2pgan.data.benchmarks import catalog
 from p2pgan.data.benchmarks.catalog import Remote
-from p2pgan.data.benchmarks.download import (
-    download,
-    fetch,
-    is_original,
-    verify,
-)
+from p2pgan.data.benchmarks.download import download, fetch, is_original, verify
 from p2pgan.data.benchmarks.read import read_plain
 from p2pgan.errors import DataError
 

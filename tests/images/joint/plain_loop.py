@@ -16,12 +16,7 @@ import scipy.linalg
 import torch
 from torch.nn.functional import adaptive_avg_pool2d, one_hot, relu
 
-from p2pgan.images.joint.losses import (
-    distances,
-    feature_distances,
-    pixel_distance,
-    relative_errors,
-)
+from p2pgan.images.joint.losses import distances, feature_distances, pixel_distance, relative_errors
 from p2pgan.images.joint.masks import fitting_masks, misfit, segmenting_loss
 from p2pgan.images.joint.prior.sharing import ProfileShare
 from p2pgan.images.joint.shampoo import Shampoo, step_all

@@ -292,8 +292,8 @@ def test_workers_in_changing_batches_compute_what_they_compute_alone(tmp_path, s
     rng, parties = np.random.default_rng(seed), parties_of(tmp_path)
     batched, alone = Team(parties, tmp_path / "batched"), Team(parties, tmp_path / "alone")
     for _ in range(12):
-        payloads = [*map(arrival, alone.generator.generate(range(3)), range(3))]
-        expected = [*map(CriticWork.criticise, alone.critics, payloads)]
+        payloads = [*map(arrival, alone.generator.generate(range(3)), range(3), strict=True)]
+        expected = [*map(CriticWork.criticise, alone.critics, payloads, strict=True)]
         orders, found = [*zip(batched.critics, payloads, strict=True)], []
         for part in filter(None, (orders[: (cut := rng.choice([0, 0, 1, 2]))], orders[cut:])):
             found += part[0][0].criticise_all(part)

@@ -17,13 +17,7 @@ from p2pgan.errors import ConfigError, P2PGanError, RankLostError, RecordError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.record.reader import read
-from p2pgan.record.schema import (
-    CheckpointSaved,
-    Consensus,
-    NodeStopped,
-    Recognition,
-    Scores,
-)
+from p2pgan.record.schema import CheckpointSaved, Consensus, NodeStopped, Recognition, Scores
 from p2pgan.results.saved import Run
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.run import simulate

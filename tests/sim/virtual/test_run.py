@@ -8,20 +8,10 @@ import pytest
 import torch
 
 from p2pgan.config.daemon import DaemonConfig
-from p2pgan.config.exchange import (
-    CodecConfig,
-    ExchangeConfig,
-    GateConfig,
-    SwapConfig,
-)
+from p2pgan.config.exchange import CodecConfig, ExchangeConfig, GateConfig, SwapConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
-from p2pgan.config.training import (
-    ReplayConfig,
-    SamplesConfig,
-    ScoreConfig,
-    TrainConfig,
-)
+from p2pgan.config.training import ReplayConfig, SamplesConfig, ScoreConfig, TrainConfig
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import CheckFailed, ConfigError, P2PGanError
 from p2pgan.gan.checkpoint import load

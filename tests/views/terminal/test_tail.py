@@ -19,14 +19,7 @@ from p2pgan.record.schema import (
     VectorSent,
     kind_of,
 )
-from p2pgan.views.terminal.tail import (
-    FOLLOW_EVERY_S,
-    Filter,
-    Since,
-    follow,
-    last_records,
-    line_of,
-)
+from p2pgan.views.terminal.tail import FOLLOW_EVERY_S, Filter, Since, follow, last_records, line_of
 
 ALL = Filter()
 
