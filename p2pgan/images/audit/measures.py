@@ -524,7 +524,7 @@ def _left(document: Row) -> str:
     if not (rows := document["left"]):
         return f"The log has no record of anything that `{document['site']}` has sent."
     receivers = names_text([*dict.fromkeys(to for row in rows for to in row["to"].split(", "))])
-    judges = " That includes its discriminator, or its verdicts." * bool(document["discriminator"])
+    judges = " That includes its discriminator, or its feedback." * bool(document["discriminator"])
     return (
         f"`{document['site']}` sent no image files, but what it learned from them {protection} "
         f"differential privacy went to {receivers}.{judges}"
