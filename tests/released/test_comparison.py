@@ -42,7 +42,8 @@ def test_its_command_has_nothing_left_to_train():
 @pytest.mark.slow
 @pytest.mark.parametrize("settings", ["", FIRST])
 def test_a_new_run_gets_the_settings_of_the_stored_ones(settings):
-    done(f"compare {settings} --algorithms gossip-ind --out grid")
+    with pytest.warns(UserWarning, match="cannot tell whether the images"):
+        done(f"compare {settings} --algorithms gossip-ind --out grid")
     old, new = (
         flat(read_settings(Path(f"grid/runs/{name}-n3-s0/run.toml")))
         for name in ("gossip", "gossip-ind")

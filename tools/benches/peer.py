@@ -1,5 +1,6 @@
-"""The simulator's speed beside that of pfl-research, which needs `pip install pfl`.
+"""The simulator's speed beside that of pfl-research, which needs its package.
 
+    pip install --ignore-requires-python pfl
     python -m tools.benches.peer [--rounds 5] [digits] [mnist]
 
 Both sides train all nodes in every round, on the same shards, layers and batch size, and without
@@ -9,6 +10,7 @@ processor time of each round but the first counts.
 """
 
 import argparse
+import asyncio
 import io
 import itertools
 import time
@@ -98,6 +100,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5, help="(default: 5)")
     asked = parser.parse_args()
     torch.set_num_threads(1)
+    asyncio.set_event_loop(asyncio.new_event_loop())  # pfl expects one
     for job in (replace(JOBS[name], threads=1) for name in asked.workloads):
         times = turns(job, asked.rounds)
         work = job.nodes * job.exchange_every

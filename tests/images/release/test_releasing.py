@@ -290,8 +290,9 @@ def test_an_export_does_not_keep_a_site_in_the_slot_of_its_name(monkeypatch):
     assert digest_of(vector)[:8] not in Path("made.json").read_text()
 
 
-def test_fine_tuning_does_not_make_a_searched_run_suspect(monkeypatch):
+def test_fine_tuning_does_not_make_a_searched_run_suspect(stored, monkeypatch):
     monkeypatch.setattr(findings, "ITERATIONS_MIN", 1)
+    shutil.copytree(stored / "secret_run/verdicts", "run/verdicts")
     done("personalise run --iterations 1")
     assert not findings.findings_in(Path("run/nodes/0/personal.safetensors"))
 
