@@ -171,7 +171,7 @@ def compare(
         if todo and unchecked:
             warn(
                 "cannot tell whether the images or the overlay have changed since "
-                f"{names_text(unchecked)} trained; if so, choose a new folder with `--out`"
+                f"{names_text(unchecked)} trained; if they have, give another `--out`"
             )
         directory.write(manifest)
         _sweep(manifest, directory)
