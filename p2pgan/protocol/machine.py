@@ -383,7 +383,8 @@ class Machine(Hooks, ABC):
             if (route := self._neighborhood.links[peer].route) is None:
                 continue
             for _ in range(_LAST_LEAVES):
-                self._core.emit(do.Reply(route=route, message=Leave(clock=self._core.tick())))
+                leave = Leave(clock=self._core.tick(), has_finished=self._reason == "finished")
+                self._core.emit(do.Reply(route=route, message=leave))
 
     def _close_if_drained(self) -> None:
         if self.phase is Phase.LEAVING and not self._awaiting and not self._exchanges.outstanding:

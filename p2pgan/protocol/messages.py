@@ -862,11 +862,14 @@ class Elapsed(_Message, frozen=True, kw_only=True, tag="elapsed"):
     used_s: Annotated[float, msgspec.Meta(ge=0, le=MAX_COUNT)]
 
 
-class Leave(_Message, frozen=True, kw_only=True, tag="leave"):
+class Leave(_Message, frozen=True, kw_only=True, omit_defaults=True, tag="leave"):
     """Announces that the sender is about to stop.
 
     The receiver sends it no more weights, and replies with `LeaveAck`.
     """
+
+    has_finished: bool = False
+    """Set in the last copies of a finished node, which may overtake its `Done`."""
 
 
 class LeaveAck(_Message, frozen=True, kw_only=True, tag="leave_ack"):

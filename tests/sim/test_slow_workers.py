@@ -176,6 +176,13 @@ def test_a_limit_too_short_for_any_round_is_a_failure(tmp_path):
     assert played.ends["coordinator"][0] == "failed"
 
 
+def test_a_worker_learns_of_the_end_although_a_transfer_blocks_its_link(tmp_path):
+    settings = {"algorithm": "fl-gan", "codec": {"sparse": "top:0.1"}, "seed": 4}
+    played = Played(tmp_path, [1, 0.5, 1], [1000, 0.1, 0.1], minutes=80 / 60, **settings)
+    assert "unacknowledged" in {body.reason for body in played.logged(schema.VectorDropped)}
+    assert {reason for reason, _ in played.ends.values()} == {"finished"}
+
+
 VARIANTS = [
     {"algorithm": "fl-gan"},
     {"algorithm": "md-gan"},

@@ -179,6 +179,8 @@ class WorkerMachine(Machine):
             super()._close_if_drained()
 
     def _farewell(self, link: Link, message: Leave | LeaveAck) -> None:
+        if isinstance(message, Leave) and message.has_finished and self._is_coordinator(link):
+            self._finish()
         if self._awaits_leaks and isinstance(message, LeaveAck) and self._is_coordinator(link):
             self._awaits_leaks = False
             for site in sorted({*message.leaks} - {self._core.us.node}):
