@@ -2,7 +2,7 @@
 
 In each iteration the decoder reconstructs a batch of the site's images from their descriptions, and
 the prior takes a step toward the site's clusters. The losses are those of its `Recipe`, except
-in a short warm-up, which is a regression on pixels. Later the second critic joins them.
+in a short warm-up, which begins as a regression on pixels. Later the second critic joins them.
 
 A decoder that only ever reconstructs a few hundred images turns the new descriptions of the prior
 into blends of them. As a site trains on, more of its batch is therefore unpaired: such an image is
@@ -63,6 +63,10 @@ _UNPAIRED_FROM, _UNPAIRED_BY = 3072, 9216
 
 _AMPLE_PATIENTS: Final = 200
 
+_REGRESSION_PASSES: Final = 2
+"""How often the warm-up may regress on a patient. More passes would learn the details of single
+images, and no texture would hide them yet."""
+
 _WIDE_BATCH: Final = 16
 """From this size, the operations of one batch keep several cores busy, and need no lanes."""
 
@@ -83,7 +87,7 @@ class _Drawn(NamedTuple):
     view: View
     flow: Flow
     replayed: ReplayBatch | None
-    is_warming_up: bool
+    is_regression: bool
     glance: critic.CriticImages | None
 
 
@@ -269,7 +273,7 @@ class JointTask:
             learner.taught = learner.examples.clusters
             tensors, judge = self._trained(block.generator), self._judge(block)
             for _ in range(iterations):
-                drawn = self._drawn(learner, _rng_from(feed), is_warming_up=False)
+                drawn = self._drawn(learner, _rng_from(feed), is_regression=False)
                 self._gradients(learner, tensors, judge, drawn)
         learner.taught, nothing = None, learner.drift_P.new_zeros(())
         return Losses.mean_of([(nothing, nothing)])
@@ -305,6 +309,8 @@ class JointTask:
         (player, tensors, judge), descent = networks, learner.descent
         rngs = [_rng_from(feed) for _ in range(count)]
         is_warming_up = table.iterations() < WARM_UP
+        passes = table.iterations() * self.batch / learner.examples.patient_count
+        is_regression = is_warming_up and passes < _REGRESSION_PASSES
         if self._played(learner) % replay.PLANNED == 0 or not learner.replays:
             self._attend(learner, player, table)
             if not self._played(learner):
@@ -316,7 +322,7 @@ class JointTask:
         # A mean with a younger generator lowers the iterations again.
         if self.dino and (is_ripe or learner.critic.has_begun):
             learner.critic.study(learner.examples, self.dino(), count * self.batch)
-        draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
+        draws = [self._drawn(learner, rng, is_regression=is_regression) for rng in rngs]
         gradients_of = partial(self._gradients, learner, tensors, judge)
         state = [*tensors, *judge.trained, *learner.critic.tensors()]
         found = lanes.run([partial(learner.graphs.run, gradients_of, one, state) for one in draws])
@@ -400,7 +406,7 @@ class JointTask:
             replays += replay.batches(self.generator, teacher, sizes_KS, planned - of_silent, rng)
         return replays
 
-    def _drawn(self, learner: _Learner, rng: np.random.Generator, *, is_warming_up: bool) -> _Drawn:
+    def _drawn(self, learner: _Learner, rng: np.random.Generator, *, is_regression: bool) -> _Drawn:
         examples = learner.examples
         indices = examples.drawn(rng, self.batch)
         real, masks_BHW = examples.batch(indices)
@@ -409,7 +415,7 @@ class JointTask:
         labels, points, times, velocities = learner.taught.flow(rng, _FLOW_POINTS)
         codes = self.generator.codes(labels, learner.small.slots(labels))
         replayed = learner.replays.pop() if learner.replays else None
-        if not is_warming_up:
+        if not is_regression:
             _ = examples.scales, examples.softness  # computed here, before the lanes need them
         flow = Flow(points, times, codes, velocities)
         paired = _paired(examples, self.batch, self._earlier_steps + learner.descent.steps)
@@ -417,7 +423,7 @@ class JointTask:
         view = examples.drawn_view(rng)
         inputs = paired, asked_BD, shown_BD, noise_BZ
         glance = learner.critic.glance(rng, examples.labels[indices])
-        return _Drawn(real, masks_BHW, *inputs, view, flow, replayed, is_warming_up, glance)
+        return _Drawn(real, masks_BHW, *inputs, view, flow, replayed, is_regression, glance)
 
     def _gradients(
         self, learner: _Learner, tensors: Sequence[Tensor], judge: Bound, drawn: _Drawn
@@ -426,7 +432,7 @@ class JointTask:
         painted, losses = self._made(examples, weights, drawn)
         images, logits = painted.tensor_split([self.generator.channels], 1)
         losses["prior"] = self._prior_loss(weights, drawn)
-        if drawn.is_warming_up:
+        if drawn.is_regression:
             losses["pixels"] = relative_errors(real.images, images).abs().mean()
             return Gradients(
                 images.new_zeros(()), (), *descended(losses, tensors, examples.recipe.weights)
@@ -479,7 +485,7 @@ class JointTask:
                 weights, noise, asked, labels, known
             )
         losses = {"mirroring": mirrored_B[: self.batch].mean()}
-        if "template" in examples.recipe.weights and not drawn.is_warming_up:
+        if "template" in examples.recipe.weights and not drawn.is_regression:
             # Rigid shapes do share a template.
             own = [maps[: self.batch] for maps in stages]
             losses["template"] = examples.softness * template_loss(own)

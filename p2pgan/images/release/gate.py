@@ -179,8 +179,6 @@ def _refusal(run: Run, finding: Verdict) -> ConfigError:
         text = f"it comes from weights that may copy training images ({text})"
         command = "audit" if finding.check == "audit" else "export"
         hint = f"`p2pgan {command} --data PATH` clears it, if it passes against those same images"
-    elif finding.check == "attacks" and 0 < finding.iterations < findings.ITERATIONS_MIN:
-        hint = "train on more images or for longer, since very short runs reveal more"
     return ConfigError(
         message=printable(f"this generator may not leave its run: {text}"),
         at=str(run.directory.path),
