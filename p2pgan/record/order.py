@@ -280,7 +280,7 @@ class RecordClock:
     def see(self, record: Record) -> None:
         if self._first is None:
             self._first = record.wall
-        if isinstance(record.body, RunStarted):
+        if record.kind == "run_started" and isinstance(record.body, RunStarted):
             self.is_virtual |= record.body.time == "virtual"
             self.is_lockstep = not (record.node or self.is_virtual)
             if self.is_lockstep and self._last:

@@ -264,9 +264,10 @@ class LogLines:
             if number is None and self._next_part()[0] is not None:
                 continue  # it was rotated meanwhile, so we may have read the next part
             if lines:
-                if codecs.BOM_UTF8 in lines:  # replace it with three spaces to keep the offsets
+                if b"\xef" in lines:  # three spaces for a byte order mark keep the offsets
                     lines = re.sub(rb'\xef\xbb\xbf(?=\{"\w|\r?\n)', b"   ", lines)
-                chunk = LineBlock(lines, path, self._lines + 1, lines.count(b"\n"))
+                count = len(lines) - len(lines.replace(b"\n", b""))  # far faster than `count`
+                chunk = LineBlock(lines, path, self._lines + 1, count)
                 self._lines += chunk.number
                 self.offset += len(lines)
                 return chunk
