@@ -216,7 +216,7 @@ def daemons_of(folder, records, idle_s=0):
     ("lock", "idle_s", "standing"),
     [
         ("held", 400, "running"),
-        ("abandoned", 0, "silent"),
+        ("abandoned", 0, "killed"),
         ("none", 0, "running"),
         ("none", 400, "silent"),
     ],
@@ -234,8 +234,7 @@ def test_all_views_tell_alike_whether_daemons_run_and_how_far(lock, idle_s, stan
         seen, summary = glance(watched, None), summarise(run)
         (row,) = Overview(Catalog([run.path])).everything()["runs"]
         (listed,) = json.loads(p2pgan(f"runs {tmp_path} --json").stdout)
-    assert seen.standing == summary.standing == row.state == standing
-    assert listed["state"] == {"silent": "killed"}.get(standing, standing)
+    assert seen.standing == summary.standing == row.state == listed["state"] == standing
     assert seen.iterations == summary.iterations == row.iterations == listed["iterations"] == 40
 
 

@@ -9,7 +9,7 @@ import typer
 from p2pgan.cli.options import JsonOption
 from p2pgan.cli.results import ModelOption, RunArgument
 from p2pgan.cli.runs import run_argument
-from p2pgan.cli.terminal import print_json, print_lines, print_text
+from p2pgan.cli.terminal import print_json, print_lines, print_text, say
 from p2pgan.config.toml import keys_without_code
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.request.sources import Sources
@@ -61,11 +61,14 @@ def exchanges(
     """
     import msgspec
 
+    from p2pgan.text.wording import names_text
     from p2pgan.views.terminal.tables import exchanges_text
     from p2pgan.views.vectors.exchanges import DENSE_NODES_MAX, matrix_of, rounds_of, tally
 
     log = opened(run, is_raw=as_json)
     counted = tally(log, nets, None if rounds is None else rounds_of(rounds))
+    if unlogged := {*counted.nodes()} - counted.writers:
+        say(f"note: there is no log of {names_text(unlogged)} here, so their counts are incomplete")
     if not as_json:
         typer.echo(exchanges_text(counted, what, by))
         return

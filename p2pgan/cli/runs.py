@@ -108,11 +108,10 @@ def _logged_facts(run: RunDirectory) -> dict[str, Any]:
     state = RunState.read(run)
     summary = state.summary()
     verdict = summary.verdict
-    is_live = verdict.standing == "running"
-    outcome = None if is_live else state.outcome()
+    outcome = None if verdict.standing == "running" else state.outcome()
     score = metrics_of(summary.scorer)["fid"].title.lower()
     return {
-        **(_outcome_facts(outcome) if outcome else {"state": "running" if is_live else "killed"}),
+        **(_outcome_facts(outcome) if outcome else {"state": verdict.standing}),
         "iterations": summary.iterations,
         "verdict": verdict.title,
         "scorer": summary.scorer or None,

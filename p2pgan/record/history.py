@@ -259,11 +259,13 @@ class RunHistory:
         """
         ends = {end for node, end in self.ends.items() if end != "crash"} - {""}
         awaited = {node for node, end in self.ends.items() if not end} - self.gone
+        awaited -= self.presence.outrun
         is_open = not ends or bool(awaited)
         if not self.clock.has_begun:
             return "empty"
         if is_open and (is_live or not ends):
-            return "running" if is_live else "silent"
+            have_died = {*map(self.presence.state, self.ends)} == {"dead"}
+            return "running" if is_live else "killed" if have_died else "silent"
         return "finished" if ends == {"finished"} or 0 < self.cut_s <= self.stopped_s else "stopped"
 
     def shards(self) -> tuple[list[str], dict[str, Shard]]:

@@ -179,6 +179,8 @@ class Facts:
         self.problems: list[Problem] = []
         """What was found in other ways, as in the saved generators."""
         self.fingerprints: dict[str, str] = {}
+        self.told: dict[str, int] = {}
+        """The iterations of other sites, by their latest accounts. They are only shown."""
         self.hostile: set[str] = set()
         membership = settings.get("membership")
         views = membership.get("views") if isinstance(membership, Mapping) else None
@@ -213,6 +215,8 @@ class Facts:
             self._note_finished(node)
         if isinstance(body, schema.PeerJoined):  # it may have joined the run
             self.members.add(body.peer)
+        elif isinstance(body, schema.Account):
+            self.told[body.site] = body.iterations
         if isinstance(body, schema.NodeStopped) and self._interrupts_nothing(node, body):
             body = replace(body, reason="finished")
         if node in self.nodes:
@@ -286,12 +290,19 @@ def assess(facts: Facts) -> RunOutcome:
         confirmed=sorted(holders, key=natural),
         sites=sorted(everybody - missing, key=natural),
         missing=sorted(missing - {COORDINATOR}, key=natural),
-        iterations=max((one.iterations for one in _deciding(facts)), default=0),
+        iterations=_iterations(facts),
         iterations_asked=iterations_asked,
         trained_s=max((one.used_s for one in nodes.values()), default=0.0) if asked_s else None,
         asked_s=asked_s,
         problems=problems,
     )
+
+
+def _iterations(facts: Facts) -> int:
+    """Returns the coordinator's iterations, or else the most of any node, with or without a log."""
+    logged = {node: one.iterations for node, one in facts.nodes.items()}
+    made = {node: n for node, n in (facts.told | logged).items() if node not in facts.hostile}
+    return made.get(COORDINATOR, max(made.values(), default=0))
 
 
 def _asked(facts: Facts) -> tuple[int | None, float | None]:

@@ -18,6 +18,7 @@ from typing import Final, get_args
 
 from p2pgan.record import schema
 from p2pgan.record.schema import NodeState
+from p2pgan.types import COORDINATOR
 
 Span = tuple[float, float]
 """A start and an end in seconds."""
@@ -50,6 +51,8 @@ class _Presence:
     """When a peer first lost it since that record."""
     valid_s: float = math.inf
     """Until when its latest account holds."""
+    heard: NodeState | None = None
+    """How it has ended since its latest round, by a vote or by its farewell to a peer."""
 
 
 class Presence:
@@ -68,6 +71,8 @@ class Presence:
         """When a node had lost a peer. The last span is endless if it still has."""
         self.restarts, self.deaths = Counter[str](), Counter[str]()
         """How often each node was started again, and how often it had died before."""
+        self.outrun: set[str] = set()
+        """The nodes that have ended in order, but whose logs here break off before that."""
         self._nodes: defaultdict[str, _Presence] = defaultdict(_Presence)
         self._settled: dict[str, Change] = {}
         self._broken: set[tuple[str, str]] = set()
@@ -108,6 +113,11 @@ class Presence:
         return [(max(0.0, a), min(b, seen_s)) for a, b in spans if a <= seen_s]
 
     @property
+    def known(self) -> set[str]:
+        """The nodes with a log or an account. The figures of all others are unknown, and not 0."""
+        return {*self.logged, *self.accounts}
+
+    @property
     def gone(self) -> set[str]:
         """The nodes without a stop that are dead, or that were lost and have been silent since."""
         return {
@@ -115,6 +125,7 @@ class Presence:
             for node, end in self.ends.items()
             if not end
             and node not in self._running
+            and node not in self.outrun
             and (self.state(node) == "dead" or self._nodes[node].missed_s < math.inf)
         }
 
@@ -134,11 +145,15 @@ class Presence:
     def add_round(self, node: str, at_s: float) -> None:
         """Takes the end of a round, which is the most frequent sign of life."""
         one = self._nodes[node]
-        one.seen_s = self.now_s = max(self.now_s, at_s)
+        if at_s > self.now_s:
+            self.now_s = at_s
+        one.seen_s, one.heard = self.now_s, None
         if one.own == "unknown" or node in self.accounts:  # the start of its log may be deleted
             self.presume(node, "up")
         if node in self.doubts or node not in self.logged:
             self.has_written(node)
+            if (COORDINATOR, node) not in self._broken:  # it logs no end of its wait for an answer
+                self._trust(node, [COORDINATOR])
 
     def has_written(self, node: str) -> None:
         """Notes that a node lives. The doubts of peers that have ended since no longer count."""
@@ -162,7 +177,7 @@ class Presence:
                     self.deaths[node] += 1
                     if one.own != "dead":
                         _rewrite(one.changes, _death_s(one), "dead")
-                self.ends[node], one.missed_s = "", math.inf
+                self.ends[node], one.missed_s, one.heard = "", math.inf, None
                 self.doubts.pop(node, None)
                 self.presume(node, "up")
             case schema.CheckpointRestored() | schema.RunStarted() if self.ends.get(node) == "":
@@ -215,6 +230,8 @@ class Presence:
     def _hear(self, node: str, state: NodeState) -> None:
         if node not in self.logged:
             self.presume(node, state)
+        elif state in ENDED and not self._nodes[node].heard:
+            self._nodes[node].heard = state
 
     def _take(self, account: schema.Account) -> None:
         site, one, now_s = account.site, self._nodes[account.site], self.now_s
@@ -272,7 +289,8 @@ class Presence:
             is_live: whether records may still come.
             is_over: whether the nodes have ended the run.
         """
-        self._settled, self._running = {}, {node for node in running if running[node]}
+        self.unsettle()
+        self._running = {node for node in running if running[node]}
         for node, one in self._nodes.items():
             if one.own in ENDED:
                 continue
@@ -281,6 +299,9 @@ class Presence:
                     self._settled[node] = min(one.valid_s, self.now_s), "unknown"
             elif running.get(node):
                 continue
+            elif one.heard and not (is_live or node in running):
+                self._settled[node] = self.now_s, one.heard
+                self.outrun.add(node)
             elif node in running or (is_over and node in self.ends and not one.faults):
                 self._settled[node] = _death_s(one), "dead"
             elif (is_over or not is_live) and not one.faults:
@@ -292,7 +313,7 @@ class Presence:
 
     def unsettle(self) -> None:
         """Forgets what `settle` has found, before further records come."""
-        self._settled, self._running = {}, set()
+        self._settled, self._running, self.outrun = {}, set(), set()
 
 
 def _death_s(node: _Presence) -> float:

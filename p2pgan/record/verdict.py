@@ -12,15 +12,16 @@ from p2pgan.config.scorers import OF_SINGLE, has_risen, is_lower, scorer_of
 from p2pgan.record.schema import RunOutcome, Shard
 from p2pgan.record.scores import Spread
 
-RunStatus = Literal["finished", "stopped", "running", "silent", "empty"]
-"""`finished`: all surviving nodes completed; `stopped`: ended early; `silent`: the log breaks off;
-`empty`: no records."""
+RunStatus = Literal["finished", "stopped", "running", "killed", "silent", "empty"]
+"""`finished`: all surviving nodes completed; `stopped`: ended early; `killed`: all have died;
+`silent`: the log breaks off, and may be an old copy of one that goes on; `empty`: no records."""
 
 _STATUS_TITLES: Final[Mapping[RunStatus, str]] = {
     "finished": "Finished",
     "stopped": "Interrupted",
     "running": "Still running",
-    "silent": "Ended unexpectedly",
+    "killed": "Ended unexpectedly",
+    "silent": "No recent records",
     "empty": "No records",
 }
 
@@ -125,17 +126,11 @@ class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.title}{detail}{f'; {self.remedy}' if self.remedy else ''}"
 
 
-def status_and_title(
-    verdict: RunVerdict, outcome: RunOutcome | None, *, has_died: bool = True
-) -> tuple[RunStatus, str]:
-    """Returns how a run stands. Its outcome may say that it finished without its stopped nodes.
-
-    Unless a node `has_died`, a log that breaks off may be an old copy of one that goes on.
-    """
+def status_and_title(verdict: RunVerdict, outcome: RunOutcome | None) -> tuple[RunStatus, str]:
+    """Returns how a run stands. Its outcome may say that it finished without its stopped nodes."""
     logged = verdict.standing
     if outcome is None:
-        is_unknown = logged == "silent" and not has_died
-        return logged, "No recent records" if is_unknown else _STATUS_TITLES[logged]
+        return logged, _STATUS_TITLES[logged]
     has_finished = logged == "stopped" and outcome.state == "finished"
     is_useless = outcome.state == "finished" and verdict.trend == "failed"
     title = outcome.state.capitalize() + ", but its generator has failed" * is_useless

@@ -21,14 +21,10 @@ from p2pgan.record.scores import Recognitions, ScorePoint
 from p2pgan.text.escaping import without_mathtext
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import as_used
-from p2pgan.views.drawing.charts import CHART_INCHES, Chart, Line, Span
+from p2pgan.views.drawing.charts import CHART_INCHES, Chart, Line
 from p2pgan.views.pictures import DPI, samples_figure, tiles
 from p2pgan.views.site_names import shared_names, with_site_names
 from p2pgan.views.summary import ConsensusPoint, RunState, RunSummary
-
-SHADED_MAX: Final = 20
-"""The most simulated faults that a chart shades. More would cover it."""
-
 
 PICTURED_NODES: Final = 10
 """The most nodes shown in the forgetting map."""
@@ -40,7 +36,7 @@ def run_charts(summary: RunSummary, *, by_time: bool = False) -> list[Chart]:
     They are drawn against iterations, or against virtual seconds if `by_time`.
     """
     curves, real_fid = summary.curves, summary.verdict.real_fid or 0
-    x, faults = ("virtual time, s", shaded(summary)) if by_time else ("iterations", [])
+    x, faults = ("virtual time, s", summary.shaded) if by_time else ("iterations", [])
 
     def at(point: ScorePoint | ConsensusPoint) -> float:
         return (point.time_s if by_time else point.iterations) or 0
@@ -72,14 +68,6 @@ def run_charts(summary: RunSummary, *, by_time: bool = False) -> list[Chart]:
             Chart(x, "consensus distance", lines, moments=step, faults=faults, from_zero=True)
         )
     return charts
-
-
-def shaded(summary: RunSummary) -> list[Span]:
-    """Returns the times of the faults that a chart shades: simulated ones, or else cuts."""
-    end_s = summary.virtual_s or summary.end_s
-    spans = [(one.from_s, one.to_s or end_s) for one in summary.outages if one.fault != "attack"]
-    spans = spans or [span for one in summary.diagnosis.findings for span in one.spans]
-    return spans if len(spans) <= SHADED_MAX else []
 
 
 def scores_caption(summary: RunSummary) -> str:

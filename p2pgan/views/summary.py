@@ -6,9 +6,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from copy import copy
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, Literal, Protocol, Self, cast
+from typing import Any, Literal, Protocol, Self
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -19,6 +19,7 @@ from p2pgan.files import natural
 from p2pgan.record import schema
 from p2pgan.record.history import RunHistory, figure_in
 from p2pgan.record.outcome import Facts, assess
+from p2pgan.record.presence import Span
 from p2pgan.record.problems import told_once, traffic_text, with_names, worded
 from p2pgan.record.rundir import (
     Log,
@@ -52,7 +53,7 @@ from p2pgan.views.diagnosis.evidence import Evidence
 from p2pgan.views.diagnosis.findings import Diagnosis, Finding, warning
 from p2pgan.views.diagnosis.timings import Timings
 from p2pgan.views.site_names import ids_in
-from p2pgan.views.troubles import InjectedFault, NodeTroubles, Troubles
+from p2pgan.views.troubles import InjectedFault, NodeTroubles, Troubles, to_shade
 from p2pgan.views.vectors.accounts import Drop, OpenVector, OpenVectors
 from p2pgan.views.vectors.exchanges import Edge, NodeTraffic, VectorTally
 
@@ -224,8 +225,11 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def title(self) -> str:
         """How the run stands, as a heading."""
-        has_died = any(node.state == "dead" for node in self.nodes)
-        return status_and_title(self.verdict, self.outcome, has_died=has_died)[1]
+        return status_and_title(self.verdict, self.outcome)[1]
+
+    @property
+    def shaded(self) -> list[Span]:
+        return to_shade(self.outages, self.diagnosis, self.virtual_s or self.end_s)
 
     @property
     def is_timed(self) -> bool:
@@ -334,12 +338,11 @@ class RunState:
         self.messages = MessageCounts()
         self._rounds: dict[str, schema.RoundFinished] = {}
         self._round_ends: dict[str, datetime] = {}
-        self._round_s = 0.0
+        self._round = timedelta()
         """The real time of the latest round."""
         self._busy_s: defaultdict[str, float] = defaultdict(float)
         self._stopped: dict[str, schema.NodeStopped] = {}
         self.quality: dict[str, schema.Quality] = {}
-        self._scores_after: dict[str, schema.Scores] = {}
         self._origins: dict[str, str] = {}
         self._consensus: list[ConsensusPoint] = []
         self.walls: tuple[datetime, ...] = ()
@@ -380,8 +383,8 @@ class RunState:
         """
         self._records, self._diagnosis = self._records + len(records), None
         self.run = self.run or records[0].run
-        walls = [*self.walls, *[record.wall for record in records]]
-        self.walls = min(walls), max(walls)
+        walls = sorted([*self.walls[:1], *[record.wall for record in records], *self.walls[1:]])
+        self.walls = walls[0], walls[-1]
         if not self.clock.has_begun:
             self._begin(records)
         if self._facts:
@@ -400,13 +403,14 @@ class RunState:
 
     def follow(self, record: Record) -> None:
         """Notes what a counted record says of its node's progress, scores and health."""
-        kind, node, body = record.kind, record.node, cast("Any", record.body)
+        kind, node = record.kind, record.node
+        body: Any = record.body
         if kind != "traffic" or self.presence.doubts:
             self.history.add(record)
         if kind == "round_finished":  # the frequent kinds skip the slow `match`
             self.course.add(node, body, self.presence.now_s)
             self._rounds[node] = body
-            self._round_s = (record.wall - self._round_ends.get(node, record.wall)).total_seconds()
+            self._round = record.wall - self._round_ends.get(node, record.wall)
             self._round_ends[node] = record.wall
             self._busy_s[node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
         elif kind == "traffic":
@@ -419,8 +423,6 @@ class RunState:
         self.recognitions.add(record)
         node, body = record.node, record.body
         match body:
-            case schema.Scores() if body.after is not None:
-                self._scores_after[node] = body
             case schema.RunStarted():
                 self.course.begin(body.config)
             case schema.NodeStarted():
@@ -461,6 +463,14 @@ class RunState:
             self.presence.has_written(COORDINATOR)
 
     @property
+    def told_bytes(self) -> int:
+        """The payload that the sites without a log have sent, by their latest accounts."""
+        return sum(
+            one.other_bytes + sum(link[1] for link in one.links.values())
+            for one in self.presence.accounts.values()
+        )
+
+    @property
     def payload_bytes(self) -> int:
         """The run's traffic, as far as it is known: all networks, images and feedback sent."""
         told = sum(one.other_bytes for one in self.presence.accounts.values())
@@ -472,9 +482,10 @@ class RunState:
 
     def traffic_text(self, sent_bytes: float) -> str:
         """Words the traffic of the nodes whose logs or accounts are there."""
-        known, named = {*self.presence.logged, *self.presence.accounts}, self.tally.nodes()
+        known = self.presence.known
+        named = {*self.tally.nodes()}.union(*(one.links for one in self.presence.accounts.values()))
         if self.clock.is_simulated or known.issuperset(named):
-            return traffic_text(sent_bytes, len({*known, *named} - {COORDINATOR}))
+            return traffic_text(sent_bytes, len((known | named) - {COORDINATOR}))
         return f"{bytes_text(sent_bytes)} sent by {names_text(known)}; the rest is unknown"
 
     def kinds(self) -> dict[str, Tally]:
@@ -522,7 +533,7 @@ class RunState:
         """
         recorded_s = self.walls[-1].timestamp() if self.walls and not has_grown else math.inf
         running = processes_of(self.log)
-        may_grow = is_live(self.log, now_s, recorded_s, self._round_s)
+        may_grow = is_live(self.log, now_s, recorded_s, self._round.total_seconds())
         busy = {node for node in self._round_ends if running.get(node, running.get(""))}
         if "" in running and self.clock.is_simulated:
             running = {} if running[""] else dict.fromkeys(self.history.ends, False)
@@ -547,9 +558,8 @@ class RunState:
             has_more = body.iterations < (figure_in(settings, "iterations") or math.inf)
             has_time = (body.used_s or 0) < (60 * figure_in(settings, "minutes") or math.inf)
             idle_s = at_s - max(changed_s, self.clock.at_s(end.timestamp()))
-            limit_s = max(
-                STUCK_S, STUCK_ROUNDS * (self.timings.nodes[node].round_s or self._round_s)
-            )
+            round_s = self.timings.nodes[node].round_s or self._round.total_seconds()
+            limit_s = max(STUCK_S, STUCK_ROUNDS * round_s)
             if has_more and has_time and idle_s > limit_s and presence.state(node) == "up":
                 yield node
 
@@ -572,6 +582,7 @@ class RunState:
                 RunDirectory(log.path) if isinstance(log, RunDirectory) else Path(log)
             )
         facts, diverged = copy(self._facts), history.diverged - history.hostile
+        facts.nodes = {n: one for n, one in facts.nodes.items() if n not in self.presence.outrun}
         facts.problems = [schema.Problem(code="diverged", nodes=[node]) for node in diverged]
         with suppress(msgspec.ValidationError):
             add_summary(facts, summary)
@@ -698,7 +709,9 @@ class RunState:
         if any(node.traffic.sent for node in nodes if node.source == "log"):
             # MD-GAN's coordinator gets feedback, which is no vector; dead nodes get nothing.
             writers = self.tally.writers - {COORDINATOR}
-            living = [n.traffic for n in nodes if n.node in writers - history.gone]
+            living = [
+                n.traffic for n in nodes if n.node in writers - history.gone - self.presence.outrun
+            ]
             if deaf := [one.node for one in living if not one.received]:
                 yield warning("deaf", "nodes that received no vectors", deaf)
             if mute := [one.node for one in living if one.received and not one.sent]:
@@ -729,8 +742,9 @@ class RunState:
 
     def _warnings_of_the_last_step(self, nodes: list[NodeSummary]) -> Iterator[Finding]:
         """Yields the nodes that missed the last step, took it alone, or ended it differently."""
-        after = self._scores_after
-        if absent := [n.node for n in nodes if after and n.is_scored and n.node not in after]:
+        after = {node: one for node, one in self.history.latest.current.items() if one.after}
+        due = [n.node for n in nodes if n.is_scored and n.node not in self.presence.outrun]
+        if absent := [node for node in due if after and node not in after]:
             yield warning("missed_last_step", "did not take the last step", absent)
         if alone := [n.node for n in nodes if n.node in after and after[n.node].round <= n.rounds]:
             yield warning("alone_in_last_step", "found nobody to take the last step with", alone)

@@ -9,13 +9,17 @@ import msgspec
 from p2pgan.files import natural
 from p2pgan.record import schema
 from p2pgan.record.history import RunHistory
+from p2pgan.record.presence import Span
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, duration_text, names_text
-from p2pgan.views.diagnosis.findings import Finding, nodes_text, warning
+from p2pgan.views.diagnosis.findings import Diagnosis, Finding, nodes_text, warning
 from p2pgan.views.terminal.sentences import refusal_text
 
 FAILURES: Final = frozenset({"failed", "refused"})
 """Stop reasons that count as failures."""
+
+SHADED_MAX: Final = 20
+"""The most faults that a chart shades. More would cover it."""
 
 _FAULTS: Final = {
     "absence": "{} offline",
@@ -72,6 +76,13 @@ class InjectedFault(msgspec.Struct, kw_only=True):
 
     def holds(self, at_s: float) -> bool:
         return self.from_s <= at_s and (self.to_s is None or at_s < self.to_s)
+
+
+def to_shade(outages: list[InjectedFault], diagnosis: Diagnosis, end_s: float) -> list[Span]:
+    """Returns the times of the faults that a chart shades: simulated ones, or else cuts."""
+    spans = [(one.from_s, one.to_s or end_s) for one in outages if one.fault != "attack"]
+    spans = spans or [span for one in diagnosis.findings for span in one.spans]
+    return spans if len(spans) <= SHADED_MAX else []
 
 
 class Incident(NamedTuple):
@@ -190,6 +201,8 @@ class Troubles:
             yield warning("died", "died and did not come back", gone)
         if silent := self._history.gone - {*gone}:
             yield warning("silent", "out of reach, and without a record since", silent)
+        if outrun := self._history.presence.outrun:
+            yield warning("outrun", "only a part of their logs is here", outrun)
         if back := {one.node: one.deaths for one in nodes if one.deaths and not one.is_gone}:
             times = f", up to {often} times" if (often := max(back.values())) > 1 else ""
             yield warning("restarted", f"died and was started again{times}", back)

@@ -1,22 +1,29 @@
 """Runs in which something goes wrong, and what the views must then say."""
 
 import html
+import os
 import re
 import shlex
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from msgspec.structs import replace
+from typer.testing import CliRunner
 
-from p2pgan.dashboard.cards.glance import glance
+from p2pgan.cli.app import app
+from p2pgan.dashboard.cards.glance import diagnosis_of, glance
+from p2pgan.dashboard.cards.nodes import node_of
 from p2pgan.dashboard.run_list import Catalog, Overview
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import RecordError
 from p2pgan.record import schema
-from p2pgan.record.rundir import RunDirectory, note_waiting
+from p2pgan.record.rundir import RunDirectory, note_waiting, records_of
+from p2pgan.record.writer import RecordWriter
+from p2pgan.views.exports.series import TrackedSeries
 from p2pgan.views.report.page import report, tiles
 from p2pgan.views.summary import RunState, summarise
 from p2pgan.views.terminal.overview import summary_text
+from p2pgan.views.terminal.story import story_lines, story_of
 from p2pgan.views.vectors.mixing import mixing_of
 from tests.docs.terminal import done
 from tests.system.dying import die_in
@@ -45,8 +52,19 @@ def words_of(run):
 # -- one site of a group ---------------------------------------------------------------------------
 
 
+def write_log(run, node, bodies):
+    """Writes a daemon's log, with a second between two records on both of its clocks."""
+    begun = datetime(2031, 5, 6, tzinfo=UTC)
+    clocks = {"wall": lambda: begun + timedelta(seconds=at_s), "time_s": lambda: float(at_s)}
+    at_s = 0
+    with RecordWriter(run.node_events(node), "trial", node, **clocks) as writer:
+        for body in bodies:
+            writer.write(body)
+            at_s += 1
+
+
 @pytest.fixture
-def site(tmp_path, write):
+def site(tmp_path):
     """Writes the log of `a`, which has sent 300 bytes to `b` and to `c`, and then these records."""
 
     def of(*bodies, **config):
@@ -64,7 +82,7 @@ def site(tmp_path, write):
                 schema.VectorSent(peer=peer, exchange=f"a.1.{number}", **vector),
                 schema.VectorReceived(peer=peer, exchange=f"{peer}.1.0", **vector),
             ]
-        write(run.node_events("a"), [("a", body) for body in (*begun, ROUND, *bodies)])
+        write_log(run, "a", [*begun, ROUND, *bodies])
         return run
 
     return of
@@ -93,6 +111,95 @@ def test_the_traffic_that_others_tell_of_is_not_called_images(site):
         "1.5 kB",
         ["2 vectors sent, 0 dropped by this log"],
     )
+
+
+def account(site, iterations=20, **links):
+    told = {"valid_s": 9, "round": iterations // 20, "states": [(1, "up")], "lost": []}
+    return schema.Account(site=site, iterations=iterations, links=links, other_bytes=0, **told)
+
+
+ACCOUNTS = (
+    account("b", 60, a=(1, 300, 1, 300), c=(2, 600, 3, 900)),
+    account("c", 40, a=(1, 300, 1, 300), b=(3, 900, 2, 600)),
+)
+VOTE = schema.Confirmed(holders=3, members=3, nodes=["a", "b", "c"])
+
+
+def test_a_sites_outcome_has_the_iterations_of_the_group(site):
+    summary = summarise(site(*ACCOUNTS, VOTE, END, minutes=1))
+    assert summary.outcome.iterations == summary.iterations == 60
+
+
+def test_a_sites_dashboard_has_the_groups_traffic_at_an_earlier_moment_too(site):
+    watched = watch(site(*ACCOUNTS, VOTE, END))
+    earlier = glance(watched, watched.timeline.end_s - 0.5)
+    assert earlier.traffic == glance(watched, None).traffic == "2.7 kB sent, 900 B per node"
+
+
+def test_a_sites_dashboard_has_the_exchanges_of_the_others(site):
+    watched = watch(site(*ACCOUNTS))
+    assert watched.state(None)["nodes"]["told"][1:] == [4, 3]
+    assert node_of(watched, "b", None)["peers"] == [
+        {"id": "a", "sent": 1, "received": 1},
+        {"id": "c", "sent": 2, "received": 3},
+    ]
+
+
+def test_the_slowest_site_gives_the_time_left_in_a_group(site):
+    later = account("b", 10), account("b", 20), replace(ROUND, round=2, iterations=90)
+    assert glance(watch(site(*later, iterations=100)), None).time == "About 8 s left"
+
+
+def test_a_site_has_a_time_left_before_it_knows_its_own_pace(site):
+    run = site(account("b", 10), account("b", 20), iterations=100)
+    assert glance(watch(run), None).time == "About 8 s left"
+
+
+def test_the_dashboard_shades_a_cut_as_the_report_does(site):
+    rounds = [replace(ROUND, round=n, iterations=20 * n, train_s=1) for n in range(2, 9)]
+    lost, met = schema.PeerLost(peer="b", reason="disconnected"), schema.PeerJoined(peer="b")
+    run = site(*ACCOUNTS, rounds[0], lost, *rounds[1:4], met, *rounds[4:])
+    assert diagnosis_of(watch(run))["shaded"] == summarise(run).shaded == [(12, 16)]
+
+
+def test_a_site_that_only_an_account_names_leaves_the_groups_traffic_unknown(site):
+    run = site(account("b", far=(1, 300, 0, 0)), account("c"))
+    assert summarise(run).traffic.endswith("the rest is unknown")
+
+
+def test_a_sites_score_is_not_that_of_each_node(site):
+    run = site(schema.Scores(round=1, iterations=20, fid=30, samples=500), END)
+    assert "30.0 of `a` (lower" in summary_text(summarise(run))
+
+
+def test_what_has_arrived_at_a_site_without_a_log_is_not_0(site):
+    run = site(ACCOUNTS[0])
+    rows = {row[0]: row[1:4] for row in figures_of(run).links()}
+    assert (rows["a → b"], rows["a → c"]) == (["1", "1", "0"], ["1", "–", "0"])
+    assert (rows["b → c"], rows["c → a"]) == (["2", "–", "–"], ["–", "1", "0"])
+    lines = [line.split()[:3] for line, _ in story_lines(story_of(run, "a"))]
+    assert lines[-2:] == [["b", "1", "1"], ["c", "1", "–"]]
+    noted = CliRunner().invoke(app, ["logs", "exchanges", str(run)]).stderr
+    assert "no log of `b` and `c`" in noted
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_copy_that_lacks_the_end_of_a_log_shows_no_death_after_the_vote(site, is_killed):
+    rounds = [replace(ROUND, round=n, iterations=20 * n, train_s=1) for n in range(2, 30)]
+    run = site(*rounds, VOTE, END)
+    write_log(run, "b", [START, ROUND])
+    for log in run.event_files():
+        os.utime(log, (0, 0))
+    if is_killed:
+        die_in(run.node_events("b").parent)
+    summary = summarise(run)
+    assert (summary.nodes[1].ending, summary.outcome.missing) == (
+        ("died", ["b"]) if is_killed else ("finished", [])
+    )
+    if not is_killed:
+        assert [str(one) for one in summary.advice if "b" in one.nodes] == [
+            "only a part of their logs is here: `b`"
+        ]
 
 
 def test_one_log_gives_no_mixing_of_the_group(site):
@@ -178,6 +285,8 @@ def test_a_restarted_workers_loss_stands_at_the_iterations_of_the_run(tmp_path, 
     write(tmp_path / "log", [*lines, trained("a", 3, 20, 1.3)])
     generators = figures_of(tmp_path / "log").charts()[-1].drawing.series[0]
     assert [point[:2] for point in generators.points] == [(20, 0.5), (40, 0.6), (60, 1.3)]
+    tracked = TrackedSeries(tmp_path / "log").points(records_of(tmp_path / "log"))
+    assert [(point.step, point.value) for point in tracked] == [(20, 0.5), (40, 0.6), (60, 1.3)]
 
 
 # -- virtual time ----------------------------------------------------------------------------------

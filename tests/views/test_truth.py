@@ -16,10 +16,10 @@ START, END = schema.NodeStarted(), schema.NodeStopped(reason="finished", iterati
 LOST = schema.PeerLost(peer="x", reason="silent")
 JOINED = schema.PeerJoined(peer="x")
 
-MENDED = (146, 395, 422, 499, 740, 765, 898, 961)
-"""A node that waits for swaps; a ring that two absences split for a while; a worker's rounds
-that are cut short; nodes that have finished before a paused, late or sleeping neighbor; and one
-that a late node never reaches."""
+MENDED = (23, 146, 395, 422, 499, 740, 765, 898, 961)
+"""A worker that was late once; a node that waits for swaps; a ring that two absences split for a
+while; a worker's rounds that are cut short; nodes that have finished before a paused, late or
+sleeping neighbor; and one that a late node never reaches."""
 
 
 @pytest.mark.parametrize("seed", [*range(int(os.environ.get("VIEW_SEEDS", "9"))), *MENDED])

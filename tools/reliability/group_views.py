@@ -197,8 +197,11 @@ def false_words(
     summary = state.summary(state.outcome())
     ends = {node.node: (node.state, node.iterations) for node in summary.nodes}
     true = {one: next(n for n in group.state(one).nodes() if n.node == one) for one in SITES}
-    if ends != {one: (node.state, node.iterations) for one, node in true.items()}:
+    if ends != {one: ("finished", node.iterations) for one, node in true.items()}:
         yield f"the sites end as {ends}"
+    most, outcome = max(node.iterations for node in true.values()), summary.outcome
+    if not outcome or (outcome.state, outcome.iterations) != ("finished", most):
+        yield f"the group has finished after {most} iterations, but the outcome is {outcome}"
     sent_bytes = sum(node.traffic.bytes_sent for node in true.values())
     if not 0.97 * sent_bytes <= summary.payload_bytes <= sent_bytes:
         yield f"the group has sent {sent_bytes} bytes, and not {summary.payload_bytes}"

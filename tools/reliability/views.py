@@ -33,7 +33,7 @@ from p2pgan.sim.virtual.run import VirtualRun, physics_of, prepared, whole_overl
 from p2pgan.sim.virtual.world import MachineStep, VirtualNode
 from p2pgan.types import COORDINATOR
 from p2pgan.views.diagnosis.findings import Finding
-from p2pgan.views.summary import RunState
+from p2pgan.views.summary import RunState, RunSummary
 from tools.reliability.agreement import MODEL
 
 WITH_NETWORKS = ("fl-gan", "md-gan", "gossip-samples", "asgd")
@@ -74,10 +74,13 @@ class Truth:
         return [one for one in self.outages if node in one.nodes and one.kind in kinds]
 
     def words_for_up(self, node: str, at_s: float) -> set[str]:
-        """Returns what a running node may be called. After a fault, it may be out of reach."""
-        has_fault = any(one.from_s <= at_s and one.kind != "full_disk" for one in self.outages)
-        hangs = self.hit(node, "pause")  # which is how a simulated pause feels from within
-        return {"up", "waiting", *["suspect"] * has_fault, *["degraded"] * bool(hangs)}
+        """Returns what a running node may be called. During a fault, it may be out of reach."""
+        faults = [one for one in self.outages if one.from_s <= at_s < one.to_s + NOTICE_S]
+        has_fault = any(one.kind != "full_disk" for one in faults)
+        # From within, a simulated pause feels like a hang.
+        hangs = any(one in faults for one in self.hit(node, "pause"))
+        waits = any(one.kind in ("late", "crash") and one.from_s <= at_s for one in self.outages)
+        return {"up", *["suspect"] * has_fault, *["degraded"] * hangs, *["waiting"] * waits}
 
 
 def state_of(member: VirtualNode) -> str:
@@ -166,12 +169,14 @@ def is_true_of_unborn(told: str, node: str, truth: Truth) -> bool:
 def false_states(
     state: RunState, moment: Moment, truth: Truth, *, has_notes: bool
 ) -> Iterator[str]:
+    at_s = min(moment.at_s, state.presence.now_s)  # a log knows nothing of the time after its end
     for node, real in moment.states.items():
-        told, running = state.presence.state(node), truth.words_for_up(node, moment.at_s)
+        told, running = state.presence.state(node), truth.words_for_up(node, at_s)
         if node not in state.presence.logged and not has_notes:
             # Its peers know only that it is out of reach, has left, or holds the result.
             is_true = (
                 told in {"unknown", *running} - {"up", "waiting"}
+                or (told == "suspect" and real != "up")
                 or (told == "stopped" and node in truth.left)
                 or (told == "finished" and (real == told or node in truth.holders))
             )
@@ -251,6 +256,19 @@ def false_ending(state: RunState, truth: Truth, *, has_notes: bool) -> Iterator[
         ratio = (site.iteration_s or 0) / truth.iteration_s[site.node]
         if ratio and is_known and is_whole and site.node != COORDINATOR and not 0.9 < ratio < 1.1:
             yield f"`{site.node}` has not taken {site.iteration_s:.2f} s an iteration"
+    for one in summary.advice:
+        if one.kind in ("died", "restarted") and not all(truth.hit(n, "crash") for n in one.nodes):
+            yield f"no such crash: {one.what}"
+    yield from untold_absences(summary, truth) if has_notes else ()
+
+
+def untold_absences(summary: RunSummary, truth: Truth) -> Iterator[str]:
+    """Yields the long absences in the training's first half that no advice names."""
+    named = {node for one in summary.advice for node in one.nodes}
+    for one in truth.outages:
+        is_long = one.from_s < RUN_S / 2 and one.to_s - one.from_s > RUN_S / 2
+        if one.kind in ("crash", "freeze", "absence") and is_long and not named >= one.nodes:
+            yield f"nothing tells of the {one.kind} of {sorted(one.nodes)}"
 
 
 def false_views(directory: RunDirectory, truth: Truth) -> Iterator[str]:

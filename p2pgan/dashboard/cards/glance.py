@@ -18,6 +18,7 @@ from p2pgan.text.wording import duration_text, figure_text, left_text, time_left
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import stored_tables
 from p2pgan.views.summary import progress_of, result_of
+from p2pgan.views.troubles import to_shade
 
 Mask = npt.NDArray[np.bool_]
 
@@ -138,8 +139,7 @@ class _Look:
         real_fid = figure_in(self.summary, "real", "fid")
         self.verdict = timeline.verdict(end, is_live=run.is_live, real_fid=real_fid)
         self.outcome = timeline.state.outcome() if self._is_last else None
-        has_died = bool(self._are("dead").any())
-        self.standing, self.title = status_and_title(self.verdict, self.outcome, has_died=has_died)
+        self.standing, self.title = status_and_title(self.verdict, self.outcome)
         if not end and (timeline.count or run.is_live):
             self.standing, self.title = "running", "Starting"
         elif not self._is_last and self.standing != "running":
@@ -296,5 +296,6 @@ def diagnosis_of(run: WatchedRun) -> dict[str, Any]:
         "note": diagnosis.note,
         "table": diagnosis.table(_SITES_MAX),
         "links": links,
+        "shaded": to_shade(run.whole.troubles.outages, diagnosis, run.timeline.end_s),
         "outages": [msgspec.structs.asdict(one) | {"text": str(one)} for one in outages],
     }

@@ -66,6 +66,10 @@ def _curves(timeline: Timeline, index: int, end: int) -> dict[str, list[list[flo
 def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
     """Counts the transfers between the node at `index` and each peer in the first `end` records."""
     vectors, nodes = timeline.vectors.between(0, end), timeline.nodes
+    if nodes[index] not in timeline.state.tally.writers:  # an account has only its latest sums
+        account = timeline.state.presence.accounts.get(nodes[index])
+        links = account.links if account and end == timeline.count else {}
+        return [{"id": peer, "sent": link[0], "received": link[2]} for peer, link in links.items()]
     outward, inward = (vectors[vectors[side] == index] for side in ("sender", "receiver"))
     columns = {}
     for name, step in TOTALS.items():

@@ -39,6 +39,7 @@ FIGURES: Final[Mapping[str, Any]] = {
     "loss_d": np.nan,
     "loss_g": np.nan,
     "received": 0,
+    "told": np.nan,
     "discarded": 0,
     "dropped": 0,
 }
@@ -92,7 +93,7 @@ class Frame:
         count = run.known(end)
         self._grow(count)
         for table, names in (
-            (run.rounds, ("round", "iterations", "loss_d", "loss_g")),
+            (run.rounds, ("round", "iterations", "loss_d", "loss_g", "told")),
             (run.scores, ("fid", "ms", "scored")),
             (run.divergences, ("diverged",)),
             (run.pictures, ("pictured", "sampled")),

@@ -158,16 +158,16 @@ class Timeline:
         """Messages that are only counted; `kind` is an index into `COUNTED`."""
         self.rounds = Rows(
             **dict.fromkeys(("node", "round", "iterations", "first"), "i4"),
-            **dict.fromkeys(("loss_d", "loss_g", "spent_s", "used_s"), "f4"),
+            **dict.fromkeys(("loss_d", "loss_g", "spent_s", "used_s", "told"), "f4"),
         )
-        """A row per finished round. `first` is the iteration count after the node's first round
-        since it started, and `spent_s` the time since then. `used_s` is
-        what has passed of the run's time limit."""
+        """A row per finished round, or per account. `first` is the iteration count after the node's
+        first round since it started, and `spent_s` the time since then. `used_s` is what has passed
+        of the run's time limit, and `told` the vectors that an account has received."""
         self.scores = Rows(node="i4", fid="f8", ms="f8", scored="f8")
         """A row per score. `scored` is the iteration count at which it was taken."""
         self.divergences = Rows(node="i4", diverged="?")
         self.costs = Rows(spent_s="f8", other_bytes="f8")
-        """The time and the counted payload so far, after each record but those of vectors."""
+        """The time so far, and the payload that `vectors` lacks, after each other record."""
         self.pictures = Rows(node="i4", pictured="i8", iterations="i4", sampled="?")
         """A row whenever a node saves samples (`sampled`), or networks that can generate them.
         `pictured` is the record count at that moment."""
@@ -185,7 +185,7 @@ class Timeline:
         self._index = _Index(lambda: self.births.add((self.count,)))
         self._linked: dict[tuple[int, int], int] = {}
         """The row in `links` of each link that is still active."""
-        self._links_made = 0
+        self._links_made = self._told_bytes = 0
         self._scores: dict[str, schema.Scores | None] = {}
         self._verdicts: list[tuple[int, RunVerdict]] = [
             (0, RunVerdict(standing="running", title=VERDICTS["unknown"][0]))
@@ -272,9 +272,10 @@ class Timeline:
         if kind in VECTORS:
             self._vector(kind, node, record.body, drop)
         else:
-            self.costs.add((self.count, history.spent_s, self.state.messages.other_bytes))
             if (take := self._handlers.get(kind)) is not None:
                 take(node, record.body)
+            other_bytes = self.state.messages.other_bytes + self._told_bytes
+            self.costs.add((self.count, history.spent_s, other_bytes))
         if kind in OF_SCORES:
             self._scored(node)
         if (node in history.diverged) != (node in self._diverged):
@@ -332,20 +333,21 @@ class Timeline:
 
     # -- the rest ----------------------------------------------------------------------------------
 
-    def _round_finished(self, node: str, body: schema.RoundFinished) -> None:
+    def _round_finished(self, node: str, body: schema.RoundFinished, told: float = _NAN) -> None:
         losses = _number(body.loss_d), _number(body.loss_g)
         done = body.iterations
         if self.clock.is_lockstep:  # its coordinator may log no rounds
             done = self.state.course.iterations_of(body)
         round_, done = _whole(body.round), _whole(done)
         first, first_s = self._first_rounds.setdefault(node, (done, self.end_s))
-        figures = *losses, self.end_s - first_s, _number(body.used_s)
+        figures = *losses, self.end_s - first_s, _number(body.used_s), told
         self.rounds.add((self.count, self._index[node], round_, done, first, *figures))
 
     def _account(self, _: str, body: schema.Account) -> None:
-        if body.site in self.state.presence.accounts:
-            progress = _whole(body.round), _whole(body.iterations), 0
-            self.rounds.add((self.count, self._index[body.site], *progress, *[_NAN] * 4))
+        self._told_bytes = self.state.told_bytes
+        if body.site in self.state.presence.accounts and body.iterations:
+            made = schema.RoundFinished(round=body.round, iterations=body.iterations)
+            self._round_finished(body.site, made, sum(link[2] for link in body.links.values()))
 
     def _diverge(self, node: str) -> None:
         """Notes that a node has diverged, or has recovered."""

@@ -142,7 +142,7 @@ class Chart {
     this.end = Math.max(this.data[0].at(-1) ?? 0, ...runs.map((run) => (isTime ? run.end_s : planned(run) || 1)));
     this.real = "fid" in this.curves && isOne ? runs[0].real_fid : null;
     const toX = isTime ? (at_s) => at_s : (at_s) => runs[0].curves.trained?.findLast(([when]) => when <= at_s)?.[1] ?? 0;
-    this.faults = ((isOne && runs[0].faults) || []).map(([from_s, to_s]) => [toX(from_s), toX(to_s ?? runs[0].end_s)]);
+    this.faults = ((isOne && runs[0].faults) || []).map(([from_s, to_s]) => [toX(from_s), toX(to_s)]);
     this.hadPoints ||= this.data[0].length > 0;
     this.figure.hidden = !this.hadPoints && !runs.some((run) => run.is_live);
     if (this.figure.hidden) return;
@@ -190,7 +190,7 @@ class Chart {
     this.plot = new uPlot(options, this.data, this.place);
   }
 
-  /** Shade the times of simulated faults. */
+  /** Shade the times of faults and cuts. */
   drawFaults(plot) {
     const { ctx, bbox } = plot;
     ctx.save();

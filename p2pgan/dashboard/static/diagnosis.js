@@ -25,7 +25,7 @@ export class Diagnosis {
   }
 
   _draw(answer) {
-    const { findings = [], note = "", table = [], links = [], outages = [] } = answer ?? {};
+    const { findings = [], note = "", table = [], links = [], outages = [], shaded = [] } = answer ?? {};
     const [head = [], ...rows] = table;
     this.host.hidden = !findings.length;
     renew(this.host.querySelector("ul"), ...findings.map(item));
@@ -43,7 +43,7 @@ export class Diagnosis {
     faults.querySelector("ul").saved = () => (
       { kind: "table", head: ["Fault", "Nodes", "From, s", "To, s"], rows: outages.map((one) => [one.fault, one.nodes.join(" "), one.from_s, one.to_s]) }
     );
-    this.run.shade(outages);
+    this.run.shade(shaded);
     this.page.map.markLinks(links);
     this.page.legend.show(this.run);
   }

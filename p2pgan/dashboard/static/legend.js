@@ -76,6 +76,7 @@ export class Legend {
       const sum = Object.values(messages).reduce((all, [, size]) => all + size, totals.bytes);
       told.unshift(element("span", {}, "in all: ", element("b", {}, bytes(sum))), ...others, element("span", {}, "networks:"));
     }
+    if (this.run.unlogged?.size) told.unshift(element("span", {}, "In the logs here:"));
     const all = edges.length + (drawing?.left_out ?? 0);
     if (all > edges.length) told.push(element("span", {}, `${count(edges.length)} of ${many(all, "edge")} drawn`));
     byId("totals").replaceChildren(...told);

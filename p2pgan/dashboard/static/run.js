@@ -2,9 +2,8 @@
 
 import { stateOf } from "./words.js";
 
-const SHADED_MAX = 20;
 const COLUMNS = [
-  "status", "round", "fid", "ms", "distance", "loss_d", "loss_g", "received",
+  "status", "round", "fid", "ms", "distance", "loss_d", "loss_g", "received", "told",
   "discarded", "dropped", "diverged", "iterations", "scored", "pictured", "sampled",
 ];
 const NEWS_MAX = 200;
@@ -74,10 +73,8 @@ export class Run extends EventTarget {
     this.dispatchEvent(new Event("noted"));
   }
 
-  /** Keep the times of simulated faults, which the curves shade. Many would cover them. */
-  shade(outages) {
-    const spans = outages.filter(({ fault }) => fault !== "attack").map(({ from_s, to_s }) => [from_s, to_s]);
-    const faults = spans.length <= SHADED_MAX ? spans : [];
+  /** Keep the times of the faults or cuts that the curves shade. */
+  shade(faults) {
     if (String(faults) === String(this.faults ?? [])) return;
     this.faults = faults;
     this.dispatchEvent(new Event("noted"));
@@ -95,6 +92,7 @@ export class Run extends EventTarget {
   figure(key, index) {
     const value = this.nodes[key]?.[index];
     if (key === "ids" || !this.unlogged?.has(this.nodes.ids[index])) return value;
+    if (key === "received") return this.nodes.told?.[index] ?? null;
     return (["round", "iterations"].includes(key) && value) || null;
   }
 

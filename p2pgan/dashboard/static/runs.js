@@ -9,7 +9,7 @@ import { reporter } from "./trouble.js";
 import { count, kindOf, many, nameScoresBy, number } from "./words.js";
 
 const ROWS = 100; // at first, and with each "more"
-const STATES = { stopped: "interrupted", silent: "ended unexpectedly", empty: "no records", unread: "reading…" };
+const STATES = { stopped: "interrupted", killed: "ended unexpectedly", silent: "no recent records", empty: "no records", unread: "reading…" };
 const date = new Intl.DateTimeFormat("en", { dateStyle: "medium", timeStyle: "short", hourCycle: "h23" });
 
 const [host, search, report] = [byId("list"), byId("find"), reporter()];

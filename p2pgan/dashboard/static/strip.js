@@ -107,7 +107,7 @@ function progress({ standing, outcome, trend, title, iterations, total, share })
     name: title,
     big: [count(iterations), element("small", {}, `${total ? ` of ${count(total)}` : ""} iterations`)],
     note: total || share ? [bar, ` ${Math.floor(100 * share)}%`] : [],
-    tone: trend === "failed" ? "bad" : { silent: "bad", failed: "bad", stopped: "warn", incomplete: "warn" }[state],
+    tone: trend === "failed" ? "bad" : { killed: "bad", silent: "warn", failed: "bad", stopped: "warn", incomplete: "warn" }[state],
   };
 }
 

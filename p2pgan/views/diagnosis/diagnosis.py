@@ -148,7 +148,8 @@ def shares(run: Evidence) -> dict[str, float]:
     the run's weights, each of which acts only on the training before its round.
     """
     amounts: dict[str, float] = {}
-    if all(absent_s(run, name) >= run.duration_s for name in run.unlogged):
+    is_whole = all(absent_s(run, name) >= run.duration_s for name in run.unlogged)
+    if is_whole and not run.presence.outrun:
         kept_N: npt.NDArray[np.floating] = np.array([*_last_weights(run).values()])
         rounds = max([1, *(node.round for node in run.nodes.values())])
 

@@ -227,7 +227,7 @@ class Evidence:
 
     def _not_running(self, name: str) -> list[Span]:
         node, end = self.nodes[name], self.history.ends.get(name)
-        if end is None:  # its log does not reach back to its start
+        if end is None or name in self.presence.outrun:  # its log lacks its start or its end
             return []
         due = figure_in(self.history.settings, "iterations")
         is_done = 0 < due <= node.iterations and not self.extensions_s

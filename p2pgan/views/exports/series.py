@@ -18,6 +18,7 @@ from p2pgan.record.rundir import Log, RunDirectory, check_node_id, skimmed_gulps
 from p2pgan.record.schema import Record
 from p2pgan.record.scores import spread
 from p2pgan.types import COORDINATOR
+from p2pgan.views.course import Course
 from p2pgan.views.exports.tables import check_library
 from p2pgan.views.pictures import saved_sheet
 
@@ -43,7 +44,7 @@ class TrackedSeries:
     def __init__(self, log: Log, *, has_samples: bool = True) -> None:
         self._folder = log.path if has_samples and isinstance(log, RunDirectory) else None
         """The folder from which samples are sent."""
-        self.history = RunHistory()
+        self.history, self._course = RunHistory(), Course()
         self._reached: dict[str, int] = {}
         """Iterations of each node."""
         self._waiting: defaultdict[tuple[int, str], array[float]] = defaultdict(lambda: array("d"))
@@ -69,14 +70,17 @@ class TrackedSeries:
         for record in records:
             self.history.add(record)
             match body := record.body:
+                case schema.RunStarted():
+                    self._course.begin(body.config)
                 case schema.NodeStarted():
                     self._reached.setdefault(record.node, 0)
                 case schema.RoundFinished():
-                    self._reached[record.node] = body.iterations
+                    self._course.add(record.node, body, self.history.presence.now_s)
+                    step = self._reached[record.node] = self._course.iterations_of(body)
                     losses = {"loss/discriminator": body.loss_d, "loss/generator": body.loss_g}
                     if body.metrics:
                         losses = {f"step/{_plain(k)}": v for k, v in body.metrics.items()}
-                    yield from self._of_node(record, body.iterations, losses)
+                    yield from self._of_node(record, step, losses)
                 case schema.Scores():
                     yield from self._of_node(record, body.iterations, _scores(body))
                 case schema.Consensus():

@@ -30,7 +30,7 @@ from p2pgan.views.diagnosis.timings import united
 from p2pgan.views.drawing.charts import Chart, Drawing, Line, Matrix, NodeLanes, Number, figure_of
 from p2pgan.views.drawing.overlay_map import CROWD, nodes_map
 from p2pgan.views.pictures import png_inside, saved_sheet
-from p2pgan.views.run_figures import run_charts, shaded
+from p2pgan.views.run_figures import run_charts
 from p2pgan.views.summary import RunState, RunSummary
 from p2pgan.views.vectors.exchanges import DENSE_NODES_MAX
 from p2pgan.views.vectors.mixing import Mixing, mixing_facts, mixing_of
@@ -193,15 +193,14 @@ class Figures:
         caption, course = f"{chart.y}, in the end {' and '.join(ends)}", self._state.course
         if not course.is_known or chart.x == "rounds":
             return Shown(caption, timed or chart)
-        faults, timed = shaded(self._summary), timed or chart.against(self._time, course.time_at)
+        faults, timed = self._summary.shaded, timed or chart.against(self._time, course.time_at)
         spans = [(course.iterations_at(begin), course.iterations_at(end)) for begin, end in faults]
         return Shown(caption, replace(chart, faults=spans), replace(timed, faults=faults))
 
     @cached_property
     def _arrived(self) -> Counter[tuple[str, str]]:
         """What has crossed each link. Where only its sender tells, that is what it has not lost."""
-        known = {node.node for node in self._summary.nodes if node.source != "peers"}
-        arrived = self._spokes.copy()
+        known, arrived = self._state.presence.known, self._spokes.copy()
         for link in self._state.links():
             count = link.received if link.receiver in known else link.sent - link.dropped
             arrived[link.sender, link.receiver] += count
@@ -244,12 +243,15 @@ class Figures:
 
     def links(self) -> list[list[str]]:
         """Returns a row for each of the busiest ways between two nodes, with what has crossed."""
-        edges = self._state.links()
+        edges, presence = self._state.links(), self._state.presence
         least = min(sorted(edge.sent for edge in edges)[-LINKS_MAX:], default=0)
+        known, logged = presence.known, presence.logged
         return [
             [
                 f"{edge.sender} → {edge.receiver}",
-                *(f"{count:,}" for count in (edge.sent, edge.received, edge.dropped)),
+                f"{edge.sent:,}" if edge.sender in known else "–",
+                f"{edge.received:,}" if edge.receiver in known else "–",
+                f"{edge.dropped:,}" if logged & {edge.sender, edge.receiver} else "–",
                 bytes_text(max(edge.bytes_sent, edge.bytes_received)),
             ]
             for edge in edges

@@ -396,7 +396,9 @@ def _spread(summary: RunSummary, name: str) -> str:
     margin = plus_minus(summary.verdict.margin, name, spread["std"])
     mean = figure_text(spread["mean"]) + (f" ± {figure_text(margin)}" if margin else "")
     if not spread["std"]:
-        return f"{mean} of each node"
+        is_whole = all(node.source == "log" for node in summary.nodes)
+        whose = "each node" if is_whole else names_text(node.node for node in summary.counted)
+        return f"{mean} of {whose}"
     if not _is_ranked(summary, name):
         return mean
     (least, one), (most, other) = _ends(summary.counted, column)

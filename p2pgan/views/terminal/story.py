@@ -113,6 +113,8 @@ class NodeStory(msgspec.Struct, frozen=True, kw_only=True):
     chapters: list[Chapter]
     partners: list[Edge]
     """Vectors to and from each other node, in natural order."""
+    unknown: list[str] = []
+    """The partners with neither a log nor an account, so that nobody tells what arrived there."""
     reasons: dict[str, int]
     """Counts of vectors from or to the node that were never received, by reason."""
     discarded_reasons: dict[str, int]
@@ -264,7 +266,8 @@ def story_of(log: Log, node: str) -> NodeStory:
         metric=summary.curves.metric,
         node=own,
         chapters=teller.chapters,
-        partners=teller.tally.edges(),
+        partners=[link for link in state.links() if node in (link.sender, link.receiver)],
+        unknown=[one.node for one in summary.nodes if one.source == "peers"],
         reasons={why: times for why, times in teller.tally.reasons.most_common() if times},
         discarded_reasons=dict((+discarded).most_common()),
     )
@@ -306,7 +309,8 @@ def _partners(story: NodeStory) -> list[str]:
     most = sorted(both.items(), key=lambda item: -item[1][0].sent - item[1][1].received)
     rows = []
     for peer, (out, into) in most[:PARTNERS_MAX]:
-        counts = (out.sent, out.received, into.received, into.mixed + into.judged)
+        arrived = "–" if peer in story.unknown else out.received
+        counts = (out.sent, arrived, into.received, into.mixed + into.judged)
         rows.append([peer, *map(str, counts), bytes_text(out.bytes_sent + into.bytes_received)])
     if not rows:
         return ["exchanged with nobody"]

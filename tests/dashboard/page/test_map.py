@@ -5,7 +5,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from p2pgan.record.schema import VectorSent
+from p2pgan.record.schema import Account, VectorSent
 from tests.dashboard.page.conftest import PHONE
 from tools.check_map import faults, visit, write_run
 from tools.page_server import dashboard
@@ -76,6 +76,15 @@ def test_a_site_without_a_log_has_its_name_in_the_table(site, show, folder):
     row = show(f"{site}#demo").get_by_role("row").filter(has_text="far")
     expect(row.get_by_role("cell").last).to_have_text("–")
     expect(row.get_by_role("button")).to_have_text("far")
+
+
+def test_a_site_without_a_log_has_the_figures_of_its_account(site, show, folder):
+    told = {"valid_s": 9, "round": 2, "iterations": 20, "states": [], "other_bytes": 0, "lost": []}
+    folder.add("demo").write("a", Account(site="far", links={"b": (1, 9, 7, 63)}, **told), 21)
+    page = show(f"{site}#demo")
+    row = page.get_by_role("row").filter(has_text="far").first
+    expect(row.get_by_role("cell").last).to_have_text("7")
+    expect(page.locator("#totals")).to_contain_text("In the logs here")
 
 
 def test_a_comparison_shows_its_traffic_and_time_on_a_phone(site, show, folder):
