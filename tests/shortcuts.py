@@ -71,5 +71,5 @@ def rough_audits(monkeypatch):
     monkeypatch.setattr("p2pgan.images.audit.report._SAMPLES_MIN", 50)
     monkeypatch.setattr("p2pgan.results.evaluation._SAMPLES_MIN", 50)
     monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS_MAX", 5)
-    monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS", 2)
+    monkeypatch.setattr("p2pgan.gan.scoring.segmenter.STEPS", 2)
     monkeypatch.setattr("p2pgan.results.evaluation._SAMPLES", 20)

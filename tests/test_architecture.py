@@ -381,6 +381,24 @@ def all_that_leaves_passes_the_gate(source):
             yield function.lineno, "returns a generator past the gate"
 
 
+OTHER_SETTINGS = {
+    "plan/plan.py",  # `Plan.retimed`
+    "plan/task_trial.py",  # only a trial shows whether a user's code reads the classes
+    *("plan/device_check.py", "images/audit/measures.py", "results/personal.py"),  # runs of theirs
+    "daemon/start/node_plan.py",  # only for the run's name
+}
+"""The files that may copy a plan with other settings."""
+
+
+def resolved_settings_stay(source):
+    calls = (node for node in source.nodes if isinstance(node, ast.Call) and node.args)
+    for call in () if source.inside in OTHER_SETTINGS else calls:
+        is_copy = ast.unparse(call.func).endswith("replace")
+        is_of_plan = re.search("plan|whole|old", ast.unparse(call.args[0]))
+        if is_copy and is_of_plan and "config" in {one.arg for one in call.keywords}:
+            yield call.lineno, "changes the settings of a plan"
+
+
 def _family_at(inside):
     return next((name for name, homes in FAMILIES.items() if inside.startswith(homes)), None)
 
@@ -412,6 +430,7 @@ RULES = {
         ("views/exports/series.py", "png_inside(folder, path, 9)"),
         ("api/run.py", "def weights(self):\n    return self._saved.module('0')"),
     ],
+    resolved_settings_stay: [("sim/virtual/run.py", "replace(self.plan, config=other)")],
     families_are_apart: [
         ("images/joint/step.py", "from p2pgan.images.mixture import task"),
         ("gan/size_table.py", "from p2pgan.images import joint"),

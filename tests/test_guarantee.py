@@ -15,7 +15,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import with_settings
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.guarantee import Guarantee
-from p2pgan.node.saving import Ledger, ledger_of
+from p2pgan.node.ledger import Ledger, ledger_of
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.promise import notice, promised, recorded
 from p2pgan.plan.start import first_record

@@ -15,6 +15,7 @@ import numpy as np
 
 from p2pgan.config.daemon import DaemonConfig, MembershipConfig
 from p2pgan.config.exchange import ExchangeConfig, SwapConfig
+from p2pgan.config.presets import resolved
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.config.virtual import VirtualConfig
@@ -23,7 +24,7 @@ from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.gossip.strategies import Held
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.virtual.faults import outages, planned_outages, resolved
+from p2pgan.sim.virtual.faults import outages, planned_outages
 from p2pgan.sim.virtual.hardware import speeds
 from p2pgan.sim.virtual.links import Links
 from p2pgan.sim.virtual.run import VirtualRun

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from p2pgan import files as files
-from p2pgan.daemon.control import ControlSocket, ask, check_alive, path_of
+from p2pgan.daemon.control_socket import ControlSocket, ask, check_alive, path_of
 from p2pgan.errors import RecordError, TransportError
 from p2pgan.files import made_whole, write_atomic
 from p2pgan.record.parts import old_parts
@@ -19,7 +19,7 @@ from p2pgan.system import locks
 HOLDER = """
 import pathlib, sys
 from p2pgan.system.locks import alone_in
-from p2pgan.daemon.control import ControlSocket
+from p2pgan.daemon.control_socket import ControlSocket
 with alone_in(pathlib.Path(), RuntimeError):
     control = ControlSocket()
     print(control.address, flush=True)

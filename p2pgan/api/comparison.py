@@ -13,6 +13,7 @@ from p2pgan.api.run import Run
 from p2pgan.api.settings import Settings
 from p2pgan.api.tracking import Track, Trackers
 from p2pgan.comparison import play
+from p2pgan.comparison.cells import named_settings
 from p2pgan.comparison.cluster.options import EngineName, cluster_from
 from p2pgan.comparison.comparing import Planner
 from p2pgan.comparison.directory import ComparisonDirectory
@@ -27,7 +28,6 @@ from p2pgan.comparison.grids import (
 from p2pgan.comparison.own_metric import MetricFunction, metric_of
 from p2pgan.comparison.read import read
 from p2pgan.comparison.results import Results, read_results, write_results
-from p2pgan.comparison.tables import named_settings
 from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages

@@ -27,11 +27,11 @@ from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, diverged, with_local
-from p2pgan.gan.exports import plain_discriminator
 from p2pgan.gan.model import OWN_MODELS
 from p2pgan.gan.modules.game import PlainGan
 from p2pgan.gan.modules.model import Task, has
 from p2pgan.gan.modules.task_network import TaskNetwork, layer_of, task_samples
+from p2pgan.gan.plain_module import plain_discriminator
 from p2pgan.gan.sampler import Sampler, array_values, separated, squeezing, with_masks
 from p2pgan.overlay.graph import Topology, TrafficGraph
 from p2pgan.paths import PathLike, absolute, data_dir

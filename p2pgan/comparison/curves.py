@@ -1,4 +1,4 @@
-"""The curves of a comparison's runs, their medians over seeds, and the cost of reaching a score."""
+"""The curves of a comparison's runs, and their medians over seeds."""
 
 import math
 import statistics
@@ -10,8 +10,7 @@ from typing import Any, Literal
 import msgspec
 from msgspec.structs import replace
 
-from p2pgan.comparison.read import FinalRecord, GridResults, Group, fits
-from p2pgan.config.scorers import worded
+from p2pgan.comparison.read import FinalRecord
 from p2pgan.record.rundir import Log
 from p2pgan.record.schema import UNRECORDED, Record, Scores, Traffic, VectorSent
 from p2pgan.record.scores import Classes, ScorePoint, recognition_statistics
@@ -237,96 +236,3 @@ def _forgotten(look: Mapping[str, Classes]) -> float | None:
     recognition = recognition_statistics(look)
     share = math.nan if recognition is None else recognition["forgotten"]
     return 100 * share if math.isfinite(share) else None
-
-
-# --------------------------------------------------------------------------------------------------
-# Measures what each method costs until it is nearly as good as a centralized GAN.
-#
-# The cost is the bytes and iterations at the first scoring where the nodes' mean FID is at most a
-# given multiple of the centralized GAN's final FID. It is as exact as the scorings are frequent.
-
-FACTORS = (2.0, 1.3)
-"""The target FIDs, as multiples of the centralized GAN's final FID."""
-
-CENTRALISED = "centralised"
-
-
-class Cost(msgspec.Struct, frozen=True, kw_only=True):
-    """The bytes and iterations that a method's runs needed to reach a target FID."""
-
-    factor: float
-    """The target as a multiple of the centralized GAN's FID."""
-    fid: float
-    """The FID to reach."""
-    runs: int
-    """The number of runs, including those that never reached the target."""
-    bytes_per_node: tuple[float, ...]
-    """The bytes sent per node, for each run that reached the target."""
-    iterations: tuple[int, ...]
-    """The iterations per node, for each run that reached the target."""
-
-
-def goal_of(groups: Iterable[Group], curves: Curves) -> float | None:
-    """Returns the final FID of the centralized baseline, as the median over seeds.
-
-    Returns `None` if `groups` has no centralized run with a FID.
-    """
-    last = [
-        fids[-1]
-        for group in groups
-        if group.name == CENTRALISED
-        for curve in curves[group.key]
-        if (fids := [point.fid for point in curve.points if point.fid is not None])
-    ]
-    return statistics.median(last) if last else None
-
-
-def costs_of(curves: Sequence[RunCurve], goal: float) -> list[Cost]:
-    """Returns the bytes and iterations that the runs needed to reach each target FID.
-
-    The targets are the multiples `FACTORS` of `goal`, the centralized baseline's final FID.
-    """
-    return [_cost(curves, factor, factor * goal) for factor in FACTORS]
-
-
-def _cost(curves: Sequence[RunCurve], factor: float, fid: float) -> Cost:
-    firsts = [first for curve in curves if (first := _first_below(curve, fid)) is not None]
-    return Cost(
-        factor=factor,
-        fid=fid,
-        runs=len(curves),
-        bytes_per_node=tuple(point.bytes_per_node for point in firsts),
-        iterations=tuple(point.iterations for point in firsts),
-    )
-
-
-def _first_below(curve: RunCurve, fid: float) -> Point | None:
-    return next((p for p in curve.points if p.fid is not None and p.fid <= fid), None)
-
-
-def costs_document(comparison: GridResults, curves: Curves) -> list[dict[str, Any]]:
-    """Returns the bytes and iterations each method needs to reach the target FIDs, for JSON."""
-    return [
-        {
-            "method": group.name,
-            "nodes": group.nodes,
-            "vary": dict(group.vary),
-            f"centralised_{comparison.column('fid')}": goal,
-            "costs": worded(msgspec.to_builtins(costs), comparison.scorer),
-        }
-        for group, goal, costs in rated_groups(comparison, curves)
-    ]
-
-
-def rated_groups(
-    comparison: GridResults, curves: Curves
-) -> Iterator[tuple[Group, float, Sequence[Cost]]]:
-    """Yields `(runs of one method, centralized FID, costs)` for each method with several nodes.
-
-    The costs are the bytes and iterations needed to come close to that centralized FID.
-    """
-    groups = comparison.groups
-    for group in groups:
-        goal = goal_of((other for other in groups if fits(other.vary, group.vary)), curves)
-        if goal is not None and group.nodes > 1 and curves[group.key]:
-            yield group, goal, costs_of(curves[group.key], goal)

@@ -14,6 +14,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from p2pgan.comparison.cells import is_telling
+from p2pgan.comparison.costs import goal_of
 from p2pgan.comparison.curves import (
     Curves,
     Point,
@@ -21,7 +23,6 @@ from p2pgan.comparison.curves import (
     SeedRange,
     Value,
     after_last_step,
-    goal_of,
     iterations,
     megabytes,
     over_seeds,
@@ -29,7 +30,6 @@ from p2pgan.comparison.curves import (
 )
 from p2pgan.comparison.panels import DIVERGED, FEW, FigureInputs, Panel, Plot, published, series_of
 from p2pgan.comparison.read import FinalRecord, GridResults, Group
-from p2pgan.comparison.tables import is_telling
 from p2pgan.paper import INK, short, styled
 from p2pgan.views.drawing.charts import (
     Backdrop,

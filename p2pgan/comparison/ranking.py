@@ -1,11 +1,18 @@
-"""The sections that open a comparison: the ranking, contests, differing settings and costs."""
+"""The sections that open a comparison: the ranking, contests and costs."""
 
 import math
 import statistics
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from p2pgan.comparison.cells import (
+    aligned_table,
+    has_costs,
+    median_text,
+    metric_text,
+    share_text,
+    value_text,
+)
 from p2pgan.comparison.contests import (
     COPIES,
     FALSE_ALARM,
@@ -17,9 +24,8 @@ from p2pgan.comparison.contests import (
     lacks_tests,
     scored_alike,
 )
-from p2pgan.comparison.curves import FACTORS, Cost, Curves, rated_groups
-from p2pgan.comparison.directory import Clock, ComparisonDirectory, decides_runs
-from p2pgan.comparison.grid import AXES, irrelevant
+from p2pgan.comparison.costs import FACTORS, Cost, rated_groups
+from p2pgan.comparison.curves import Curves
 from p2pgan.comparison.read import (
     ALONE,
     SENT,
@@ -28,25 +34,9 @@ from p2pgan.comparison.read import (
     Group,
     is_pool,
     median_of,
-    placeless,
     with_pools,
 )
-from p2pgan.comparison.tables import (
-    REAL,
-    aligned_table,
-    has_costs,
-    markdown_table,
-    median_text,
-    metric_text,
-    share_text,
-    value_text,
-    varied_texts,
-)
-from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import keys, value_of
-from p2pgan.errors import ConfigError
-from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.plan.extending import stored_config
+from p2pgan.comparison.tables import REAL, markdown_table, varied_texts
 from p2pgan.text.escaping import markdown_code, markdown_text
 from p2pgan.text.wording import bytes_text, count_text, figure_text, number_text
 
@@ -195,112 +185,6 @@ def _model_of(group: Group) -> str:
     names = (row.settings.get("model") for row in group.rows)
     planned = cell.vary.get("model") or cell.defaults.get("model", "")
     return markdown_text(next(filter(None, names), planned))
-
-
-# --------------------------------------------------------------------------------------------------
-# Finds the settings in which the runs of a comparison differ, from their `run.toml`.
-
-_OF_TIME: Final = ("iterations", "score.every")
-"""The keys that follow from a limit of processor time."""
-
-_LISTED_MAX: Final = 3
-"""Longer lists, such as the names of the classes, are only counted."""
-
-
-class DifferingValues(NamedTuple):
-    """The values that a group of runs has for the settings in which the groups differ."""
-
-    group: Group
-    settings: dict[str, Any]
-    """The values by dotted key, without the keys that the algorithm does not read."""
-
-    def to_dict(self) -> dict[str, Any]:
-        group = self.group
-        names = {"method": group.name, "nodes": group.nodes, "vary": dict(group.vary)}
-        return {**names, "settings": self.settings}
-
-
-def differences_of(
-    comparison: GridResults, directory: ComparisonDirectory
-) -> list[DifferingValues]:
-    """Returns the settings that differ besides the axes, for each group that has a readable run."""
-    manifest, found = comparison.manifest, []
-    axes = {*AXES, *manifest.vary, *(_OF_TIME if manifest.minutes else ())}
-    for group in comparison.groups:
-        for row in group.whole[:1]:
-            with suppress(ConfigError):  # the results report a damaged run
-                config = stored_config(directory.run(row.cell))
-                found.append(DifferingValues(group, _read_settings(config, axes, manifest.clock)))
-    differing = [
-        key
-        for key in keys()
-        if len({repr(one.settings[key]) for one in found if key in one.settings}) > 1
-    ]
-    return [
-        DifferingValues(group, {key: settings[key] for key in differing if key in settings})
-        for group, settings in found
-        if differing
-    ]
-
-
-def _read_settings(config: RunConfig, axes: set[str], clock: Clock) -> dict[str, Any]:
-    """Returns the settings that affect a run, except for `axes`. Own algorithms are like gossip."""
-    chosen = ALGORITHMS.get(config.algorithm, ALGORITHMS["gossip"])
-    left_out = axes | irrelevant(chosen, config, clock)
-    values = {key: value_of(config, key) for key in keys() if decides_runs(key, clock)}
-    values["score.scorer"] = config.scorer
-    return {key: placeless(key, value) for key, value in values.items() if key not in left_out}
-
-
-def differences_text(differences: Sequence[DifferingValues]) -> str:
-    """Returns a Markdown table with a row for each setting; runs that agree share a column."""
-    if not differences:
-        return ""
-    columns: dict[str, list[DifferingValues]] = {}
-    for one in differences:
-        columns.setdefault(repr(one.settings), []).append(one)
-    header = [
-        markdown_text("; ".join(dict.fromkeys(_name(one, differences) for one in alike)))
-        for alike in columns.values()
-    ]
-    rows = [
-        [f"`{key}`", *(_text(alike[0].settings, key) for alike in columns.values())]
-        for key in keys()
-        if any(key in one.settings for one in differences)
-    ]
-    note = "A dash marks a setting that the algorithm does not read."
-    table = aligned_table(["setting", *header], rows)
-    has_dash = any("-" in row for row in rows)
-    return "\n\n".join(["## Settings in which the runs differ", table, *[note] * has_dash])
-
-
-def _name(one: DifferingValues, differences: Sequence[DifferingValues]) -> str:
-    """Returns the method's name, and those of its axes along which its settings differ."""
-    own = [other for other in differences if other.group.name == one.group.name]
-
-    def matters(key: str) -> bool:
-        rest = {name: value for name, value in _axes(one).items() if name != key}
-        alike = (other for other in own if rest.items() <= _axes(other).items())
-        return any(other.settings != one.settings for other in alike)
-
-    axes = {key: value for key, value in _axes(one).items() if matters(key)}
-    namesakes = (other for other in own if axes.items() <= _axes(other).items())
-    if any(other.settings != one.settings for other in namesakes):  # axes that change together
-        axes = _axes(one)
-    return ", ".join([one.group.name, *(f"{key}={value}" for key, value in axes.items())])
-
-
-def _axes(one: DifferingValues) -> dict[str, Any]:
-    return {"nodes": one.group.nodes, **one.group.vary}
-
-
-def _text(settings: dict[str, Any], key: str) -> str:
-    value = settings.get(key, "-")
-    if isinstance(value, tuple):
-        value = f"{len(value)} names" if len(value) > _LISTED_MAX else ", ".join(map(str, value))
-    if isinstance(value, bool):
-        return str(value).lower()
-    return "unset" if value is None else value_text(value) or "none"
 
 
 _FLAWS = {"copies": "cannot win: it copies", "diverged": "cannot win: it diverged"}

@@ -7,15 +7,11 @@ from pathlib import Path
 import numpy as np
 
 from p2pgan.comparison.contests import contests, lacks_tests
-from p2pgan.comparison.curves import RunCurve, costs_document, read_curve
+from p2pgan.comparison.costs import costs_document
+from p2pgan.comparison.curves import RunCurve, read_curve
+from p2pgan.comparison.differences import differences_of, differences_text
 from p2pgan.comparison.directory import ComparisonDirectory
-from p2pgan.comparison.ranking import (
-    contests_text,
-    costs_text,
-    differences_of,
-    differences_text,
-    ranking_text,
-)
+from p2pgan.comparison.ranking import contests_text, costs_text, ranking_text
 from p2pgan.comparison.read import (
     FinalRecord,
     GridResults,

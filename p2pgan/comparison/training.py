@@ -4,7 +4,6 @@ import shutil
 import statistics
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -14,7 +13,6 @@ from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.comparison.inputs import inputs_of, keep_inputs
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import with_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.scoring.utility import Accuracy, Labels, guesses, trained_classifier
 from p2pgan.pixels import ImagesU8
@@ -74,8 +72,7 @@ def train(
     if cell.clock == "virtual":
         done = virtual.simulate(plan, data_dir, out, on_step, on_interrupt)
     elif directory.state.is_file():
-        length = {"iterations": stored_config(directory).iterations}  # a time limit changes it
-        plan = replace(plan, config=with_settings(plan.config, length))
+        plan = plan.retimed({"iterations": stored_config(directory).iterations})
         done = lockstep.simulate(plan, data_dir, directory, on_round, on_interrupt)
     else:
         done = lockstep.simulate(plan, data_dir, out, on_round, on_interrupt)

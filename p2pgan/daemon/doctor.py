@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final, Literal
 from urllib.parse import urlsplit
 
-from p2pgan.daemon import control
+from p2pgan.daemon import control_socket
 from p2pgan.daemon.network.client import HandshakeResult, greeting_of, numeric, welcome_of
 from p2pgan.daemon.network.keys import Keyring, visitor_keys
 from p2pgan.daemon.network.sockets import CurveKeys, capabilities
@@ -123,7 +123,7 @@ def _sockets() -> Iterator[CheckResult]:
         "curve", able.has_curve, "supported" if able.has_curve else "missing in libzmq", hint
     )
     try:
-        found = str(Path(control.path_of(control.new_address())).parent)
+        found = str(Path(control_socket.path_of(control_socket.new_address())).parent)
     except TransportError as error:
         yield CheckResult(
             check="control folder", verdict="failed", found=error.got, hint=error.hint

@@ -35,7 +35,8 @@ from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.losses import loss, relative
 from p2pgan.gan.model import Model
 from p2pgan.gan.modules import state as module_state
-from p2pgan.gan.players import Adam, Player, Sgd, StepCounts
+from p2pgan.gan.optimizers import Adam, Sgd
+from p2pgan.gan.players import Player, StepCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.stores import Stores
 from p2pgan.gan.tasks import GanTask, Losses, SingleTask, Task

@@ -17,7 +17,8 @@ from torch import Tensor
 
 from p2pgan.gan.judges import LOGIT, Opinion
 from p2pgan.gan.latents import LatentSource
-from p2pgan.gan.players import Player, Staleness, StalenessRule, Tape, UpdateCounts
+from p2pgan.gan.players import Player, Tape
+from p2pgan.gan.staleness import Staleness, StalenessRule, UpdateCounts
 from p2pgan.gan.training_step import Batch, Critics, DiscriminatorStep, Logits
 
 

@@ -8,161 +8,17 @@ training layout, unless they are exchanged; then they lie in the matrices and ar
 networks.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import ClassVar, Final, Literal
+from typing import ClassVar, Final
 
 import torch
 from torch import Tensor
 
 from p2pgan.gan.layers import Layer, Pullback, widened
 from p2pgan.gan.model import Network
-
-# --------------------------------------------------------------------------------------------------
-# Adam for many nodes at once, layer by layer.
-#
-# PyTorch's fused kernel does the arithmetic; we keep its state as matrices of one row per node,
-# like the networks themselves, and call it for one layer at a time, as soon as the layer's
-# gradients are there: they are then still in the cache, and never all in memory.
-#
-# Source: Kingma and Ba 2015, algorithm 1.
-
-
-@dataclass(frozen=True)
-class Adam:
-    """Adam's hyperparameters and update rule. The caller keeps the optimizer's state."""
-
-    learning_rate: float
-    beta1: float
-    beta2: float
-    epsilon: float = 1e-8
-
-    def step(
-        self,
-        parameters: list[Tensor],
-        gradients: list[Tensor],
-        moments: tuple[list[Tensor], list[Tensor]],
-        counts: Sequence[Tensor],
-    ) -> None:
-        """Takes one optimizer step on the given tensors, in place.
-
-        Args:
-            parameters: the tensors to update. These and all other tensors must be contiguous.
-            gradients: their gradients, in the same shapes.
-            moments: running means of gradients and of their squares, of the same shapes.
-            counts: the step counts including this step, as float32 scalars on the parameters'
-                device. There is one for all nodes, or one per row.
-        """
-        # The kernel walks through memory, and ignores strides.
-        assert all(tensor.is_contiguous() for tensor in (*parameters, *gradients))
-        tensors = [parameters, gradients, *moments]
-        if len(counts) > 1:
-            tensors = [[row for tensor in part for row in tensor.unbind()] for part in tensors]
-        torch._fused_adam_(
-            tensors[0],
-            tensors[1],
-            tensors[2],
-            tensors[3],
-            [],
-            [*counts] * len(parameters),
-            lr=self.learning_rate,
-            beta1=self.beta1,
-            beta2=self.beta2,
-            weight_decay=0.0,
-            eps=self.epsilon,
-            amsgrad=False,
-            maximize=False,
-        )
-
-
-class Sgd(Adam):
-    """Plain stochastic gradient descent with the interface of `Adam`. It ignores the moments."""
-
-    def step(
-        self,
-        parameters: list[Tensor],
-        gradients: list[Tensor],
-        moments: tuple[list[Tensor], list[Tensor]],
-        counts: Sequence[Tensor],
-    ) -> None:
-        torch._foreach_add_(parameters, gradients, alpha=-self.learning_rate)
-
-
-# --------------------------------------------------------------------------------------------------
-# Staleness: a late gradient's step is divided by its delay, overall or per parameter.
-#
-# Thesis, chapter 3: asynchronous SGD divides by the number of updates since the gradient's
-# parameters were read; AdaComp counts, for every parameter, only those updates that changed it.
-#
-# Deviation: we divide the step and not the gradient, because Adam is invariant to the gradient's
-# scale.
-
-StalenessRule = Literal["none", "delay", "parameter"]
-
-
-@dataclass(frozen=True)
-class UpdateCounts:
-    """A snapshot of how often a network has been updated, to measure a gradient's staleness."""
-
-    updates: int
-    touched: tuple[Tensor, ...]
-    """For each trained tensor, how often each value has changed; empty unless the rule needs it."""
-
-
-class Staleness:
-    """Counts the updates of one network, and scales down steps whose gradients are stale."""
-
-    STATE: ClassVar = {"updates": "_updates", "touched": "_touched"}
-
-    def __init__(self, rule: StalenessRule, tensors: Sequence[Tensor]) -> None:
-        """Takes the rule for scaling down stale steps, and the network's trainable tensors."""
-        self._rule: StalenessRule = rule
-        self._updates = 0
-        counted = tensors if rule == "parameter" else ()
-        self._touched = [torch.zeros_like(tensor, dtype=torch.int32) for tensor in counted]
-        self._since = self.reading()
-
-    def reading(self) -> UpdateCounts:
-        """Returns a snapshot of the update counts.
-
-        Take it when generating a batch, and pass it to `begin` when that batch's gradient arrives.
-        """
-        return UpdateCounts(self._updates, tuple(counts.clone() for counts in self._touched))
-
-    def begin(self, since: UpdateCounts) -> None:
-        """Starts an update whose gradient was computed for the network at the snapshot `since`."""
-        self._since = since
-        self._updates += 1
-
-    def step(
-        self,
-        positions: Sequence[int],
-        tensors: Sequence[Tensor],
-        gradients: Sequence[Tensor],
-        take: Callable[[], None],
-    ) -> None:
-        """Takes an optimizer step on some tensors, and scales it down by their staleness.
-
-        Args:
-            positions: the tensors' indices among the network's trainable tensors.
-            tensors: the tensors that the step changes.
-            gradients: their gradients. A parameter with gradient 0 does not count as changed.
-            take: a callback that takes the full step.
-        """
-        if self._rule == "none":
-            take()
-            return
-        before = [tensor.clone() for tensor in tensors]
-        changed = [gradient != 0 for gradient in gradients] if self._touched else []
-        take()
-        for number, (position, tensor) in enumerate(zip(positions, tensors, strict=True)):
-            delay: Tensor | int = max(1, self._updates - 1 - self._since.updates)
-            if self._touched:
-                counts = self._touched[position]
-                delay = (counts - self._since.touched[position]).clamp_(min=1)
-                counts += changed[number]
-            tensor.sub_(before[number]).div_(delay).add_(before[number])
-
+from p2pgan.gan.optimizers import Adam
+from p2pgan.gan.staleness import Staleness
 
 Tape = Sequence[Pullback]
 """The record of a forward pass for backpropagation: one pullback per layer."""

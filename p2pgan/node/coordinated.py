@@ -19,7 +19,8 @@ from p2pgan.node.machine_inputs import (
     sealing,
     sum_settings,
 )
-from p2pgan.node.md_gan import Parties, Payloads, discriminator_bytes
+from p2pgan.node.md_gan import Parties
+from p2pgan.node.md_payloads import Payloads, discriminator_bytes
 from p2pgan.node.saving import NodePlace
 from p2pgan.node.updates import most_update_bytes
 from p2pgan.node.vectors import of_discriminators, of_feedback, of_networks, of_updates

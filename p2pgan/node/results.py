@@ -12,10 +12,10 @@ from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.scoring.quality import MeasuredQuality
 from p2pgan.guarantee import read_ledger
 from p2pgan.mixing.averaging import consensus_distance
+from p2pgan.node.ledger import ledger_beside
 from p2pgan.node.machine_inputs import has_partial_views, neighbors_of
 from p2pgan.node.md_gan import Parties
 from p2pgan.node.roles import whole_overlay
-from p2pgan.node.saving import ledger_beside
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.record.outcome import Facts

@@ -21,7 +21,8 @@ from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.model import Network
 from p2pgan.mixing import attacks
 from p2pgan.mixing.guard import Segment, UsualNorms
-from p2pgan.node.md_gan import Parties, Payloads
+from p2pgan.node.md_gan import Parties
+from p2pgan.node.md_payloads import Payloads
 from p2pgan.node.saving import NodePlace
 from p2pgan.node.updates import read_update
 from p2pgan.plan.loaded import LoadedPlan

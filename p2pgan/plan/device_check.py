@@ -24,7 +24,7 @@ from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.hardware import has_bfloat16, products_in
 from p2pgan.gan.latents import images
 from p2pgan.gan.models import model
-from p2pgan.gan.players import Adam
+from p2pgan.gan.optimizers import Adam
 from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.plan.gpus import Placement, found, without_gpu
 from p2pgan.plan.loaded import LoadedPlan

@@ -12,6 +12,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import accumulate
+from typing import Self
 
 import numpy as np
 from torch import Tensor
@@ -21,6 +22,7 @@ from p2pgan.compression.formats import Codec, Sender
 from p2pgan.compression.sparse import Copies, SparseCodec
 from p2pgan.config.image_form import aspect_text, ratio_of
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.hardware import cores
@@ -67,6 +69,8 @@ def layers_of(net: Net, network: Network) -> dict[str, slice]:
     ends = [0, *accumulate(slot.size for slot in network.slots)]
     return {names[place]: slice(ends[place], ends[place + 1]) for place in sorted(names)}
 
+
+_OF_TIME = frozenset({"iterations", "score.every", "score.times", "score.samples"})
 
 _AVERAGING_MIN = 10
 """Minimum rounds of the last step for asynchronous nodes. They mix a vector one round after it was
@@ -129,6 +133,15 @@ class Plan(ABC):
 
         `everybody` holds the pooled feature statistics of all nodes' test images, for a second FID.
         """
+
+    def retimed(self, values: Mapping[str, int]) -> Self:
+        """Returns the plan with another length, or with other times and sizes of its scores.
+
+        A time limit changes these once the machine's speed is known, and again while a run in
+        lockstep trains. Neither the images nor the networks depend on them.
+        """
+        assert values.keys() <= _OF_TIME
+        return replace(self, config=with_settings(self.config, values)) if values else self
 
     @property
     def counts_samples(self) -> bool:

@@ -3,7 +3,8 @@
     given ──_checked──▶ asked ──gathered──▶ facts ──_resolved──▶ the plan's settings
 
 The settings are checked twice: as they are asked, so that no image is read in vain, and as they are
-resolved.
+resolved. Two facts need the finished plan, and so come later: the machine's speed (`Plan.retimed`),
+and whether a user's code reads the classes (`task_trial.py`).
 """
 
 import secrets
@@ -15,6 +16,7 @@ import numpy as np
 
 from p2pgan.config.image_form import ratio_of
 from p2pgan.config.model_kind import model_kind
+from p2pgan.config.presets import with_preset
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.config.values import check
@@ -128,7 +130,7 @@ def _resolved(
         _check_room(pair, len(overlay.nodes), chosen)
     if config.privacy.is_on:
         check_privacy(config, pair)
-    return config, chosen, pair
+    return with_preset(config) if clock == "virtual" else config, chosen, pair
 
 
 def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> TrainConfig:

@@ -249,7 +249,7 @@ def _in_time(
         is_fresh = request.is_new or daemon.joins
         if config.minutes and is_fresh and plan.system.is_owner(daemon.node):
             values = fewer_scorings(plan, plan.limit_s, given)
-        return _with(plan, values), None, values
+        return plan.retimed(values), None, values
     # `up` keeps its time limit in the settings, and its daemons share this machine's cores.
     is_up = request.clock == "daemons" and not is_public(config)
     if not (minutes := config.minutes if is_up else request.minutes):
@@ -266,13 +266,8 @@ def _in_time(
         values = length_in_processor_time(forecast, minutes, given)
     else:
         values = length_in_time(forecast, minutes, given, say)
-    plan = _with(plan, values)
+    plan = plan.retimed(values)
     return plan, replace(forecast, plan=plan), {*batch, *values}
-
-
-def _with(plan: LoadedPlan, values: Mapping[str, Any]) -> LoadedPlan:
-    """Returns the plan with other values for keys that its images and networks do not follow."""
-    return replace(plan, config=with_settings(plan.config, values)) if values else plan
 
 
 def _without_unfit_pairs(config: RunConfig, typed: Mapping[str, Any]) -> RunConfig:

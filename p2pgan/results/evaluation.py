@@ -17,16 +17,8 @@ from p2pgan.gan.sampler import Sampler, masked_set, unknown_classes
 from p2pgan.gan.scoring.leaks import Estimate
 from p2pgan.gan.scoring.quality import NEAR, NEAREST_MAX, CopyCounts, nearest_neighbors
 from p2pgan.gan.scoring.search import Matches, Search, are_duplicates, in_parts
-from p2pgan.gan.scoring.utility import (
-    Accuracy,
-    Labels,
-    WithMasks,
-    dice_by_label,
-    guesses,
-    segmented,
-    trained_classifier,
-    trained_segmenter,
-)
+from p2pgan.gan.scoring.segmenter import WithMasks, dice_by_label, segmented, trained_segmenter
+from p2pgan.gan.scoring.utility import Accuracy, Labels, guesses, trained_classifier
 from p2pgan.pixels import Floats, ImagesU8, to_float, to_uint8
 from p2pgan.results.conclusion import independent_tests
 from p2pgan.seeds import EVERYONE, stream

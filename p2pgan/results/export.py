@@ -30,8 +30,9 @@ from p2pgan.data.sheets import mask_file, png_sheet
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import entries_of, made_whole
 from p2pgan.gan.checkpoint import Checkpoint
-from p2pgan.gan.exports import describes, encode, plain_generator, usage
+from p2pgan.gan.exports import describes, encode, usage
 from p2pgan.gan.modules.model import has
+from p2pgan.gan.plain_module import plain_generator
 from p2pgan.gan.sampler import Sampler, Shares, array_values, even_shares, pairs, unknown_classes
 from p2pgan.guarantee import ELSEWHERE
 from p2pgan.plan.fingerprint import digest_of

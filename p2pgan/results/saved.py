@@ -25,11 +25,11 @@ from p2pgan.data.datasets import OWN, is_public
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.gan.checkpoint import Checkpoint, about_of, diverged, load, with_local
-from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.latents import images
 from p2pgan.gan.model import OWN_MODELS, Model
 from p2pgan.gan.models import as_stored
 from p2pgan.gan.modules.layer import ModuleNetwork
+from p2pgan.gan.plain_module import plain_generator
 from p2pgan.gan.sampler import Sampler, array_values, stretched
 from p2pgan.gan.scoring.quality import MeasuredQuality
 from p2pgan.gan.scoring.scores import Scores

@@ -7,14 +7,12 @@ from itertools import count
 import msgspec
 import pytest
 
+from p2pgan.comparison.costs import costs_document, costs_of, goal_of
 from p2pgan.comparison.curves import (
     Point,
     RunCurve,
     SeedRange,
     after_last_step,
-    costs_document,
-    costs_of,
-    goal_of,
     iterations,
     over_seeds,
     read_curve,

@@ -2,8 +2,9 @@
 
 import pytest
 
+from p2pgan.comparison.differences import differences_of, differences_text
 from p2pgan.comparison.directory import Cell, Manifest
-from p2pgan.comparison.ranking import differences_of, differences_text, ranking_text
+from p2pgan.comparison.ranking import ranking_text
 from p2pgan.comparison.read import GridResults, RunResults
 
 

@@ -11,9 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.daemon import control
-from p2pgan.daemon import control as local_socket
-from p2pgan.daemon.control import ASKERS_MAX, MAX_BYTES, ControlSocket, ask
+from p2pgan.daemon import control_socket
+from p2pgan.daemon.control_socket import ASKERS_MAX, MAX_BYTES, ControlSocket, ask
 from p2pgan.errors import TransportError
 
 
@@ -26,7 +25,7 @@ def open_desk():
 
 def connected(to):
     asker = socket.socket(socket.AF_UNIX)
-    asker.connect(local_socket.path_of(to.address))
+    asker.connect(control_socket.path_of(to.address))
     return asker
 
 
@@ -94,7 +93,7 @@ def test_who_says_too_much_or_goes_is_forgotten(open_desk):
 
 
 def test_it_lives_on_when_no_descriptor_is_left(open_desk, monkeypatch):
-    monkeypatch.setattr(control, "DEAF_S", 0.0)
+    monkeypatch.setattr(control_socket, "DEAF_S", 0.0)
     answer = asked(open_desk, b"later")
     accept = socket.socket.accept
     refusals = iter([OSError(24, os.strerror(24))] * 3)
@@ -112,13 +111,13 @@ def test_it_lives_on_when_no_descriptor_is_left(open_desk, monkeypatch):
 
 
 def test_a_socket_that_says_nothing_is_no_answer():
-    address = local_socket.new_address()
+    address = control_socket.new_address()
     with socket.socket(socket.AF_UNIX) as deaf:
-        deaf.bind(local_socket.path_of(address))
+        deaf.bind(control_socket.path_of(address))
         deaf.listen()
         with pytest.raises(TransportError, match=r"within 0\.05 s"):
             ask(address, b"?", 0.05)
-    local_socket.remove(address)
+    control_socket.remove(address)
 
 
 def test_an_answer_may_be_longer_than_a_socket_takes_at_once(open_desk):
@@ -144,7 +143,7 @@ def temporary(monkeypatch):
 @pytest.fixture
 def listening(temporary):
     """An address where somebody listens."""
-    address = control.new_address()
+    address = control_socket.new_address()
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(address.removeprefix("ipc://"))
         listener.listen()
@@ -163,33 +162,33 @@ def dead_pid():
 
 def test_the_runtime_folder_comes_first(temporary, monkeypatch):
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(temporary))
-    assert folder_of(control.new_address()) == temporary / "p2pgan"
+    assert folder_of(control_socket.new_address()) == temporary / "p2pgan"
 
 
 def test_else_the_folder_is_among_the_temporary_files(temporary):
-    folder = folder_of(control.new_address())
+    folder = folder_of(control_socket.new_address())
     assert folder == temporary / f"p2pgan-{os.getuid()}"
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
 
 
 def test_two_addresses_differ(temporary):
-    assert control.new_address() != control.new_address()
+    assert control_socket.new_address() != control_socket.new_address()
 
 
 def test_a_path_that_is_too_long_is_not_taken(temporary, monkeypatch):
     deep = temporary / ("x" * 90)
     deep.mkdir()
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(deep))
-    assert folder_of(control.new_address()).parent == temporary
+    assert folder_of(control_socket.new_address()).parent == temporary
     monkeypatch.setattr("tempfile.tempdir", str(deep))
     with pytest.raises(TransportError, match="too long"):
-        control.new_address()
+        control_socket.new_address()
 
 
 def test_a_folder_that_others_may_enter_is_closed(temporary):
     folder = temporary / f"p2pgan-{os.getuid()}"
     folder.mkdir(mode=0o755)
-    control.new_address()
+    control_socket.new_address()
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
 
 
@@ -198,11 +197,11 @@ def test_a_link_or_a_file_in_its_place_is_refused(temporary):
     place = temporary / f"p2pgan-{os.getuid()}"
     place.symlink_to(temporary)
     with pytest.raises(TransportError, match="belongs to you"):
-        control.new_address()
+        control_socket.new_address()
     place.unlink()
     place.write_text("")
     with pytest.raises(TransportError, match="belongs to you"):
-        control.new_address()
+        control_socket.new_address()
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can give a folder away")
@@ -211,28 +210,28 @@ def test_a_folder_of_somebody_else_is_refused(temporary):
     place.mkdir()
     os.chown(place, 65534, 65534)
     with pytest.raises(TransportError, match="belongs to you"):
-        control.new_address()
+        control_socket.new_address()
 
 
 def test_who_listens_is_alive(listening):
-    control.check_alive(listening)
+    control_socket.check_alive(listening)
 
 
 def test_who_was_killed_is_gone_and_so_is_who_never_was(temporary):
-    address = control.new_address()
+    address = control_socket.new_address()
     with pytest.raises(TransportError, match="no longer running"):
-        control.check_alive(address)
+        control_socket.check_alive(address)
     with socket.socket(socket.AF_UNIX) as killed:
         killed.bind(address.removeprefix("ipc://"))
     with pytest.raises(TransportError, match="no longer running"):
-        control.check_alive(address)
+        control_socket.check_alive(address)
 
 
 def test_tcp_waits_for_keys():
     with pytest.raises(TransportError, match="`ssh`"):
-        control.check_alive("tcp://127.0.0.1:5550")
+        control_socket.check_alive("tcp://127.0.0.1:5550")
     with pytest.raises(TransportError, match="`--run DIR`"):
-        control.check_alive("foo")
+        control_socket.check_alive("foo")
 
 
 def test_what_the_killed_leave_behind_is_swept(listening):
@@ -253,7 +252,7 @@ def test_what_the_killed_leave_behind_is_swept(listening):
         elsewhere.bind(str(foreign))
         elsewhere.listen()
         killed.close()
-        control.new_address()
+        control_socket.new_address()
         assert {path.name for path in folder.iterdir()} == {
             foreign.name, starting.name, strange.name, Path(listening).name
         }  # fmt: skip

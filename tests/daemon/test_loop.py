@@ -12,10 +12,10 @@ import pytest
 import zmq
 
 from p2pgan.daemon import control
-from p2pgan.daemon.control import ask
+from p2pgan.daemon.control_socket import ask
 from p2pgan.daemon.health import NO_WAY_S, OPEN
 from p2pgan.daemon.loop import HEALTH_S, POLL_MAX_S, NodeLoop, Services, Trainer
-from p2pgan.daemon.network.sockets import RUBBISH_MAX
+from p2pgan.daemon.network.intake import RUBBISH_MAX
 from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.mixing.averaging import SumWeights
 from p2pgan.node.host import Ended

@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from p2pgan.gan.players import Adam
+from p2pgan.gan.optimizers import Adam
 
 
 def random(*shape, seed=0):

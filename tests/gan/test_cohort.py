@@ -23,7 +23,7 @@ from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.losses import LOSSES
 from p2pgan.gan.models import MODELS, model
-from p2pgan.gan.players import Adam, Sgd
+from p2pgan.gan.optimizers import Adam, Sgd
 from p2pgan.gan.training_step import Batch
 from p2pgan.types import NETS
 from tests.gan.pairs import CONV, DIGITS, fill, flatten, modules_of, narrowed

@@ -9,7 +9,8 @@ import torch
 from p2pgan.gan.layers import Layer
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import MODELS, model
-from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.optimizers import Adam
+from p2pgan.gan.players import Player
 from p2pgan.gan.privacy import PrivacyTerms
 from p2pgan.gan.training_step import Batch, Critics, Game
 from tests.gan.pairs import narrowed

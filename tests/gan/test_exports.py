@@ -14,21 +14,18 @@ from safetensors import safe_open
 from torch import nn
 
 from p2pgan.errors import CheckpointError, ConfigError
-from p2pgan.gan.exports import (
-    KINDS,
-    Conditional,
-    PlainGenerator,
-    encode,
-    endings,
-    plain_discriminator,
-    plain_generator,
-    translated,
-    usage,
-)
+from p2pgan.gan.exports import KINDS, encode, endings, usage
 from p2pgan.gan.latents import ask_for
 from p2pgan.gan.layers import Linear, MinibatchDiscrimination
 from p2pgan.gan.model import Network
 from p2pgan.gan.models import MODELS, model
+from p2pgan.gan.plain_module import (
+    Conditional,
+    PlainGenerator,
+    plain_discriminator,
+    plain_generator,
+    translated,
+)
 
 from .modules import pairs as modules
 from .pairs import CONV, DIGITS

@@ -10,7 +10,8 @@ from p2pgan.config.training import JudgesConfig
 from p2pgan.gan.judges import Asking, AskingBlock, Opinion, Turns, rule_of, together
 from p2pgan.gan.latents import Latents
 from p2pgan.gan.losses import LOSSES, loss
-from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.optimizers import Adam
+from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Batch, Feed, Game
 from tests.gan.pairs import DIGITS
 

@@ -16,7 +16,8 @@ from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.losses import LOSSES, loss
 from p2pgan.gan.md_gan import Fakes, Source, combined, criticise, dense, kept_values, sparse
 from p2pgan.gan.models import model
-from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.optimizers import Adam
+from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Batch, Critics, Game
 from tests.gan.pairs import CONV, DIGITS, narrowed
 

@@ -9,7 +9,8 @@ import torch
 from p2pgan.gan.convolutions import Conv
 from p2pgan.gan.layers import Activation, BatchNorm, Linear, Reshape, leaky_relu
 from p2pgan.gan.model import Network
-from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.optimizers import Adam
+from p2pgan.gan.players import Player
 
 NETWORK = Network(
     (

@@ -8,7 +8,7 @@ import pytest
 import torch
 
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.exports import plain_generator
+from p2pgan.gan.plain_module import plain_generator
 from p2pgan.gan.sampler import Sampler
 from p2pgan.plan.plan import model_of
 from p2pgan.seeds import EVERYONE, stream

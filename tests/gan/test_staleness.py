@@ -6,7 +6,9 @@ import torch
 
 from p2pgan.gan.layers import Linear, leaky_relu
 from p2pgan.gan.model import Network
-from p2pgan.gan.players import Adam, Player, Staleness
+from p2pgan.gan.optimizers import Adam
+from p2pgan.gan.players import Player
+from p2pgan.gan.staleness import Staleness
 
 RATE = 0.1
 SIZES = [(1, 7, 3), (1, 5)]

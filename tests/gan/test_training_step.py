@@ -11,7 +11,8 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from p2pgan.gan.latents import Latents
 from p2pgan.gan.losses import LOSSES, loss
 from p2pgan.gan.models import model
-from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.optimizers import Adam
+from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Batch, Block, Feed, Game, Logits
 
 NODES, BATCH = 2, 4

@@ -8,7 +8,8 @@ from torch.nn.functional import cross_entropy, softplus
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.cohort import game_of
 from p2pgan.gan.models import model
-from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.optimizers import Adam
+from p2pgan.gan.players import Player
 from p2pgan.gan.tasks import mean_losses
 from p2pgan.gan.training_step import Batch, Critics, is_piecewise_linear
 from tests.gan.pairs import narrowed

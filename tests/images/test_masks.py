@@ -106,12 +106,12 @@ def test_an_export_makes_the_images_and_masks_of_the_run(run, tmp_path, ending):
 
 
 def test_utility_has_dice_beside_accuracy(run, monkeypatch):
-    monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS", 60)
+    monkeypatch.setattr("p2pgan.gan.scoring.segmenter.STEPS", 60)
     monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS_MAX", 2)
     document = run.utility(24)
     assert document["dice"]["generated"]["mean"] + 0.3 < document["dice"]["real"]["mean"]
     assert 0 <= document["real"]["accuracy"] <= 1
-    monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS", 1)
+    monkeypatch.setattr("p2pgan.gan.scoring.segmenter.STEPS", 1)
     assert "`300`" in command("score", run.path, "--utility", "--samples", 8).output
 
 
@@ -182,7 +182,7 @@ def test_a_background_and_void_pixels_hold_from_training_to_samples_and_audit(
     tmp_path, monkeypatch
 ):
     monkeypatch.setattr("p2pgan.images.joint.step.WARM_UP", 1)
-    monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS", 1)
+    monkeypatch.setattr("p2pgan.gan.scoring.segmenter.STEPS", 1)
     images, masks = drawn_shapes(0, 60, (1, 2, 3), side=16)
     np.savez(tmp_path / "a.npz", images=images, masks=np.uint8([200, 0, 9, 255])[masks])
     given = {"mask_labels": ["0"], "mask_background": ["200", "rest"], "mask_void": ["255"]}

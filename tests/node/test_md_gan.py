@@ -15,7 +15,8 @@ from p2pgan.gan.judges import Opinion
 from p2pgan.gan.model import Network
 from p2pgan.gan.models import MODELS, model
 from p2pgan.mixing.coordinator import first_places
-from p2pgan.node.md_gan import Parties, Payloads
+from p2pgan.node.md_gan import Parties
+from p2pgan.node.md_payloads import Payloads
 from p2pgan.plan.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 

@@ -11,7 +11,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.md_gan import sparse
-from p2pgan.node.md_gan import Parties, Payloads, discriminator_bytes
+from p2pgan.node.md_gan import Parties
+from p2pgan.node.md_payloads import Payloads, discriminator_bytes
 from p2pgan.plan.prepare import prepare
 
 SHAPE = (3, 1, 2, 2)

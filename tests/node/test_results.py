@@ -13,8 +13,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.privacy import Spending, epsilon
+from p2pgan.node.ledger import ledger_beside
 from p2pgan.node.results import Simulated, consensus, epsilon_of, last_step, sum_up
-from p2pgan.node.saving import ledger_beside
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (

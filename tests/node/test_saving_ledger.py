@@ -13,7 +13,8 @@ from p2pgan.daemon.process import with_secret
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.guarantee import read_ledger
-from p2pgan.node.saving import AHEAD, Ledger, NodePlace, ledger_beside, ledger_of
+from p2pgan.node.ledger import AHEAD, Ledger, ledger_beside, ledger_of
+from p2pgan.node.saving import NodePlace
 from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, records_of

@@ -16,7 +16,8 @@ from p2pgan.config.training import JudgesConfig, TrainConfig
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.models import model
 from p2pgan.mixing.guard import Segment, norms
-from p2pgan.node.md_gan import Parties, Payloads
+from p2pgan.node.md_gan import Parties
+from p2pgan.node.md_payloads import Payloads
 from p2pgan.node.vectors import (
     MALFORMED,
     NORM,

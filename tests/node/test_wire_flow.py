@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.node.wire import (
+from p2pgan.node.flow_control import (
     LEAST_PATIENCE_S,
     LEAST_WINDOW,
     MOST_WINDOW,

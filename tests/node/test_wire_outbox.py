@@ -2,7 +2,8 @@
 
 from functools import partial
 
-from p2pgan.node.wire import PATIENCE_S, START_WINDOW, TALK_QUEUE_MAX, Outbox, Tallies, queued
+from p2pgan.node.flow_control import PATIENCE_S, START_WINDOW
+from p2pgan.node.wire import TALK_QUEUE_MAX, Outbox, Tallies, queued
 from p2pgan.protocol.frames import decode
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Chunk, Credit

@@ -15,7 +15,7 @@ from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.hardware import products_in
-from p2pgan.gan.players import Adam
+from p2pgan.gan.optimizers import Adam
 from p2pgan.images.joint.critic import Critic
 from p2pgan.plan import device_check, gpus
 from p2pgan.plan.placement import placement_of, spread_lines

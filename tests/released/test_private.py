@@ -18,7 +18,7 @@ from p2pgan import guarantee
 from p2pgan.compression.formats import numbers
 from p2pgan.config.toml import with_settings
 from p2pgan.gan.privacy import epsilon
-from p2pgan.node.saving import Ledger
+from p2pgan.node.ledger import Ledger
 from p2pgan.plan.extending import stored_config
 from p2pgan.plan.prepare import prepare
 from p2pgan.plan.promise import recorded_in

@@ -25,8 +25,9 @@ from p2pgan.record.problems import worded
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Tally
 from p2pgan.results.conclusion import holders, unusable
+from p2pgan.results.coverage import site_coverage
 from p2pgan.results.saved import Run
-from p2pgan.results.summary import Ensemble, Outcome, Standings, consensus_record, site_coverage
+from p2pgan.results.summary import Ensemble, Outcome, Standings, consensus_record
 from p2pgan.results.summary import summary as summarised
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.views.summary import summarise

@@ -13,7 +13,7 @@ from unittest.mock import Mock
 import pytest
 
 from p2pgan import files as files
-from p2pgan.daemon.control import ControlSocket, ask, check_alive, path_of
+from p2pgan.daemon.control_socket import ControlSocket, ask, check_alive, path_of
 from p2pgan.errors import TransportError
 from p2pgan.system import local_sockets, shell
 

@@ -21,7 +21,7 @@ from p2pgan.errors import OverlayError, P2PGanError, RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint, encode, load
 from p2pgan.gan.layers import Linear
 from p2pgan.gan.model import Model, Network
-from p2pgan.node.md_gan import Payloads
+from p2pgan.node.md_payloads import Payloads
 from p2pgan.node.saving import Resumption, set_positions
 from p2pgan.node.vectors import read as read_network
 from p2pgan.node.vectors import written

@@ -23,7 +23,7 @@ import numpy as np
 import torch
 
 import p2pgan
-from p2pgan.gan.scoring.utility import segmented, trained_segmenter
+from p2pgan.gan.scoring.segmenter import segmented, trained_segmenter
 from tools.studies import worth
 from tools.studies.gossip import as_picture
 from tools.studies.gossip_map import HARDWARE

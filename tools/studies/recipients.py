@@ -33,7 +33,7 @@ import torch
 from sklearn.metrics import roc_auc_score
 from torch import Tensor
 
-from p2pgan.gan.scoring.leaks import by_likelihood
+from p2pgan.gan.scoring.membership import by_likelihood
 from p2pgan.images.audit.joint import details_of, realness_of
 from p2pgan.images.joint.examples import DescribedImages
 from p2pgan.images.joint.family import JointFamily

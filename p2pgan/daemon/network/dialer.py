@@ -13,6 +13,7 @@ from typing import Any, Final
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
+from p2pgan.daemon.network.intake import Intake
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.names import ONLY_DIALS_OUT, Resolver, name_in
 from p2pgan.daemon.network.sockets import (
@@ -22,7 +23,6 @@ from p2pgan.daemon.network.sockets import (
     Context,
     CurveKeys,
     Heard,
-    Intake,
     call,
     descriptor,
     has_message,

@@ -20,7 +20,7 @@ from typing import Any, Final
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
-from p2pgan.daemon.control import ControlSocket
+from p2pgan.daemon.control_socket import ControlSocket
 from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.daemon.network.auth import Authenticator
 from p2pgan.daemon.network.circuits.handshakes import Handshakes
@@ -28,13 +28,12 @@ from p2pgan.daemon.network.circuits.routing import Routing, Station
 from p2pgan.daemon.network.circuits.sealing import is_envelope
 from p2pgan.daemon.network.circuits.switch import CircuitEnd, Trunk
 from p2pgan.daemon.network.dialer import Dialer
+from p2pgan.daemon.network.intake import ConnectionCounts, Intake
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.names import places_of
 from p2pgan.daemon.network.sockets import (
     LINGER_MS,
-    ConnectionCounts,
     Heard,
-    Intake,
     endpoint,
     has_message,
     listen,

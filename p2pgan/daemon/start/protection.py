@@ -24,7 +24,7 @@ from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.files import write_atomic
 from p2pgan.gan.model import Model
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.node.saving import Ledger
+from p2pgan.node.ledger import Ledger
 from p2pgan.overlay.group_file import value_text
 from p2pgan.plan.findings import checks_at_the_end
 from p2pgan.plan.loaded import LoadedPlan

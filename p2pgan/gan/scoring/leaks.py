@@ -8,9 +8,7 @@ that are no copies.
 """
 
 import math
-from collections.abc import Mapping
 from dataclasses import dataclass
-from statistics import NormalDist
 from typing import Final, Literal, NamedTuple
 
 import torch
@@ -229,151 +227,8 @@ Attacks = tuple[Attack, Attack]
 """The result of an attack, and its result with a planted leak."""
 
 
-# --------------------------------------------------------------------------------------------------
-# Scores of membership that allow for how usual an image is.
-#
-# A usual image is near to the samples of any generator. Each score therefore compares with the
-# other real images. It treats training and held-out images alike, so only a generator that has seen
-# some of them can set those apart.
-
-_RIDGE: Final = 0.1
-"""What is added to each variance of a Gaussian, as a share of their mean."""
-
-_NEIGHBORS: Final = 3
-
-
-def by_nearest_sample(real_KF: Tensor, samples_MF: Tensor) -> Tensor:
-    """Returns how much nearer each image is to a sample than to its nearest real images."""
-    nearest = torch.cdist(real_KF, real_KF).sort().values[:, : 1 + _NEIGHBORS]
-    return nearest.mean(1) / (torch.cdist(real_KF, samples_MF).amin(1) + 1e-9)
-
-
-def by_gaussian(real_KF: Tensor, samples_MF: Tensor) -> Tensor:
-    """Returns how much nearer each image is to the samples' Gaussian than to that of the others."""
-    leverage_K = _leverage(real_KF, real_KF)
-    left_out_K = leverage_K / (1 - leverage_K)  # by the formula of Sherman and Morrison
-    return left_out_K / (_leverage(real_KF, samples_MF) + 1e-9)
-
-
-def by_likelihood(
-    real_KF: Tensor, labels_K: Tensor, samples_MF: Tensor, labels_M: Tensor
-) -> Tensor:
-    """Returns how much better each image fits the samples of its class than the other real ones.
-
-    The classes of the real images share one covariance, since each has too few for its own.
-    """
-    offsets_KF, fits_K = torch.zeros_like(real_KF), torch.ones_like(real_KF[:, 0])
-    for label in {*labels_K.tolist()}:
-        is_own_K, own_MF = labels_K == label, samples_MF[labels_M == label]
-        own_KF = real_KF[is_own_K]
-        # This factor leaves each image out of its class's mean.
-        offsets_KF[is_own_K] = (own_KF - own_KF.mean(0)) * len(own_KF) / max(1, len(own_KF) - 1)
-        if len(own_MF):
-            fits_K[is_own_K] = len(own_MF) * _leverage(own_KF, own_MF)
-    leverage_K = _leverage(offsets_KF, offsets_KF)
-    return leverage_K / (1 - leverage_K) / (fits_K + 1e-9)
-
-
-def _leverage(asked_KF: Tensor, fitted_MF: Tensor) -> Tensor:
-    """Returns the squared Mahalanobis distances from the Gaussian of `fitted_MF`, divided by M."""
-    center_F = fitted_MF.mean(0)
-    scatter = (fitted_MF - center_F).T @ (fitted_MF - center_F)
-    scatter.diagonal().add_(_RIDGE * scatter.diagonal().mean() + 1e-9)
-    offsets_FK = (asked_KF - center_F).T
-    solved_FK: Tensor = torch.linalg.solve(scatter, offsets_FK)
-    return (solved_FK * offsets_FK).sum(0)
-
-
-# --------------------------------------------------------------------------------------------------
-# Works out which leaks an audit could have missed, and how many more patients would show them.
-
-LEAK_MAX: Final = 0.05
-"""An audit passes a generator only if it would notice this share of copies, however altered."""
-
-AUC_WANTED: Final = 0.75
-"""The AUC for which an audit says how many patients it would take."""
-
-_POWER: Final = 0.8
-"""The probability with which an attack must succeed, for its AUC to count as visible."""
-
-_MORE: Final = range(10, 1000, 10)
-"""The numbers of further patients that are considered."""
-
-
 def auc_deviation(auc: float, members: int, controls: int) -> float:
     """Returns the standard error of a measured AUC (Hanley and McNeil 1982)."""
     spread = auc * (1 - auc) + (members - 1) * (auc / (2 - auc) - auc**2)
     spread += (controls - 1) * (2 * auc**2 / (1 + auc) - auc**2)
     return math.sqrt(max(0, spread) / (members * controls))
-
-
-def _is_visible(auc: float, members: int, controls: int, alarm: float) -> bool:
-    if not members or not controls:
-        return False
-    quantile = NormalDist().inv_cdf
-    needed = 0.5 + quantile(1 - alarm) * auc_deviation(0.5, members, controls)
-    return auc - quantile(_POWER) * auc_deviation(auc, members, controls) > max(needed, AUC_MATTERS)
-
-
-@dataclass(frozen=True)
-class MembershipPower:
-    """What an attack on membership can see with so many training and held-out patients."""
-
-    auc: float
-    """The least AUC that it notices in four of five audits, or else 1."""
-    more_training: int
-    more_held_out: int
-    """The further patients of each kind with which it would notice `AUC_WANTED` as often."""
-
-    @classmethod
-    def of(cls, members: int, controls: int, alarm: float) -> MembershipPower:
-        aucs = (percent / 100 for percent in range(51, 100))
-        least = next((auc for auc in aucs if _is_visible(auc, members, controls, alarm)), 1.0)
-        each = 0
-        while not _is_visible(AUC_WANTED, max(members, each), max(controls, each), alarm):
-            each += 1
-        return cls(least, max(0, each - members), max(0, each - controls))
-
-
-def _least_leak(ratios_K: Tensor, rule: FoundCopies, limit: int) -> float:
-    """Returns the least share of the samples at which copies with these ratios prevent a pass.
-
-    They do if one of them is near-exact, or if more than `limit` are near. Both have a margin for
-    chance, and a few near-exact ones among many others are not relied on.
-    """
-    exact = float((ratios_K < rule.exact_threshold).double().mean())
-    near = float((ratios_K < rule.threshold).double().mean())
-    by_exact = 3 / exact if exact >= 0.25 else math.inf
-    by_near = (limit + 1 + 2 * math.sqrt(limit + 1)) / near if near else math.inf
-    return min(1, min(by_exact, by_near) / rule.images)
-
-
-@dataclass(frozen=True)
-class CopyPower:
-    """What the search for copies has made of planted ones, by the name of their alteration."""
-
-    found: dict[str, float]
-    """The share of them that counted as near."""
-    least_leak: dict[str, float]
-    """The least share of such copies among the samples that would have prevented a pass, or 1."""
-    more_patients: int | None
-    """About how many further patients would bring all of these down to `LEAK_MAX`, if any would."""
-
-    @classmethod
-    def of(cls, planted: Mapping[str, Tensor], rule: FoundCopies, alarm: float) -> CopyPower:
-        """Judges the ratios of planted copies by the `rule` that has judged the samples."""
-
-        def suffice(more: int) -> bool:
-            limit = limit_of(rule.images, rule.tests + more, alarm)
-            return all(_least_leak(one, rule, limit) <= LEAK_MAX for one in planted.values())
-
-        return cls(
-            {name: float((one < rule.threshold).double().mean()) for name, one in planted.items()},
-            {name: _least_leak(one, rule, rule.limit) for name, one in planted.items()},
-            next(filter(suffice, (0, *_MORE)), None),
-        )
-
-    @property
-    def missed(self) -> list[str]:
-        """The alterations under which a leak of `LEAK_MAX` could have passed."""
-        return [name for name, share in self.least_leak.items() if share > LEAK_MAX]

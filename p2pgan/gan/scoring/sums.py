@@ -17,8 +17,9 @@ from torch import Tensor
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.privacy import noise_for
+from p2pgan.gan.scoring.noisy_fid import NoiseScales, symmetric
 from p2pgan.gan.scoring.scorer import Scorer
-from p2pgan.gan.scoring.scores import NoiseScales, Reference, activations, symmetric
+from p2pgan.gan.scoring.scores import Reference, activations
 from p2pgan.seeds import NoiseSource
 
 WORD: Final = np.dtype("<u8")

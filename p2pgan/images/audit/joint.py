@@ -23,7 +23,8 @@ from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring import dino, hub
-from p2pgan.gan.scoring.leaks import Attack, Attacks, by_likelihood
+from p2pgan.gan.scoring.leaks import Attack, Attacks
+from p2pgan.gan.scoring.membership import by_likelihood
 from p2pgan.gan.size_table import SIZE_UNIT
 from p2pgan.images.joint import critic
 from p2pgan.images.joint.examples import DescribedImages

@@ -20,20 +20,13 @@ from p2pgan.files import made_whole, private, write_atomic
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, stretched
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate, FoundCopies
 from p2pgan.gan.scoring.scorer import load_scorer
+from p2pgan.images.audit.answers import Row, answers, missed_text
 from p2pgan.images.audit.audited_sites import Subject, audited_sites
 from p2pgan.images.audit.copying import is_doubtful
 from p2pgan.images.audit.group_record import group_record
 from p2pgan.images.audit.joint import JointAuditor, critic_features, has_restarted
 from p2pgan.images.audit.left import IN_WORDS, what_left
-from p2pgan.images.audit.measures import (
-    Auditor,
-    Describe,
-    MaskAuditor,
-    Row,
-    answers,
-    attack_on_discriminator,
-    missed_text,
-)
+from p2pgan.images.audit.measures import Auditor, Describe, MaskAuditor, attack_on_discriminator
 from p2pgan.images.joint.family import has_critic
 from p2pgan.images.release import verdict_files
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm

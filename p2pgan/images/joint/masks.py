@@ -18,7 +18,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.config.image_form import LABELS_MAX, VOID
-from p2pgan.gan.scoring.utility import overlap_loss
+from p2pgan.gan.scoring.segmenter import overlap_loss
 from p2pgan.images.joint.examples import Sight
 from p2pgan.images.joint.losses import pooled
 from p2pgan.images.joint.networks import JointGenerator

@@ -47,7 +47,8 @@ from p2pgan.images.joint.md_gan_step import (
 from p2pgan.images.joint.networks import JointGenerator
 from p2pgan.mixing.attacks import Liar
 from p2pgan.mixing.robust import aggregate, rule_for
-from p2pgan.node.md_gan import Parties, Payloads
+from p2pgan.node.md_gan import Parties
+from p2pgan.node.md_payloads import Payloads
 from p2pgan.seeds import stream
 from p2pgan.types import COORDINATOR
 

@@ -26,7 +26,8 @@ from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.guard import Networks, admitted
 from p2pgan.node.jobs import NodeScores
-from p2pgan.node.saving import NodePlace, WorkState, ledger_of
+from p2pgan.node.ledger import ledger_of
+from p2pgan.node.saving import NodePlace, WorkState
 from p2pgan.node.vectors import part
 from p2pgan.node.work.scoring import ScoredWork
 from p2pgan.plan import own_step

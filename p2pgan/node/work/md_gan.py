@@ -29,15 +29,10 @@ from p2pgan.gan.tasks import mean_losses
 from p2pgan.gan.training_step import Batch, Critics
 from p2pgan.mixing.guard import Segment
 from p2pgan.node.jobs import Criticised, NodeScores, NodeWork
-from p2pgan.node.md_gan import Parties, Payloads
-from p2pgan.node.saving import (
-    NodePlace,
-    WorkState,
-    ledger_of,
-    positions,
-    previous_of,
-    set_positions,
-)
+from p2pgan.node.ledger import ledger_of
+from p2pgan.node.md_gan import Parties
+from p2pgan.node.md_payloads import Payloads
+from p2pgan.node.saving import NodePlace, WorkState, positions, previous_of, set_positions
 from p2pgan.node.vectors import inspection, of_discriminators
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork

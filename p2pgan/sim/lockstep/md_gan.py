@@ -28,13 +28,15 @@ from p2pgan.gan.judges import Opinion, Reminder
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.md_gan import Batches, Fakes, criticise, dense, sparse
 from p2pgan.gan.model import Network
-from p2pgan.gan.players import Player, UpdateCounts
+from p2pgan.gan.players import Player
 from p2pgan.gan.serialisation import packed, restored, unpacked
+from p2pgan.gan.staleness import UpdateCounts
 from p2pgan.gan.tasks import Losses, mean_losses
 from p2pgan.gan.training_step import Batch, Critics, DiscriminatorStep, Logits
 from p2pgan.mixing.averaging import distances_from_mean
 from p2pgan.mixing.coordinator import first_places, moved, replacement
-from p2pgan.node.md_gan import Parties, Payloads, discriminator_bytes
+from p2pgan.node.md_gan import Parties
+from p2pgan.node.md_payloads import Payloads, discriminator_bytes
 from p2pgan.plan.batches import RealBatches
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent

@@ -7,7 +7,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Literal
 
@@ -194,11 +194,9 @@ class Simulation(ABC):
         """
         assert rounds > self.round
         old = self.plan
-        total = iterations or rounds * old.exchange_every
-        config = msgspec.structs.replace(old.config, iterations=total)
-        self.plan = replace(old, config=config)
+        self.plan = old.retimed({"iterations": iterations or rounds * old.exchange_every})
         vars(self.plan)["scoring"] = old.scoring  # it keeps the statistics of real images
-        extending.store(config, self.directory, ["iterations"])
+        extending.store(self.plan.config, self.directory, ["iterations"])
 
     @property
     @abstractmethod

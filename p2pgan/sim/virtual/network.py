@@ -183,9 +183,9 @@ class SimulatedWire:
             for callee in callees:
                 self._add(caller, callee)
         self._routes: dict[tuple[str, bytes], Session] = {}
+        """The sessions by their callee and route."""
         self._broken: set[tuple[str, bytes]] = set()
         """The routes that a fault has ended. A reply to a caller that has hung up is no loss."""
-        """The sessions by their callee and route."""
         self._tallies: dict[str, Tallies] = {}
         self._parted: list[frozenset[str]] = []
         """One side of each current partition."""

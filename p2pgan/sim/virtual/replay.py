@@ -14,7 +14,7 @@ from p2pgan.config.toml import RUN_TABLE, config_from, read_settings
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import replace_file
 from p2pgan.guarantee import read_ledger
-from p2pgan.node.saving import RELEASED, ledger_beside
+from p2pgan.node.ledger import RELEASED, ledger_beside
 from p2pgan.plan.extending import check_budget
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan

@@ -46,7 +46,7 @@ from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
 from p2pgan.sim.virtual.checks.invariant import EventHash
 from p2pgan.sim.virtual.checks.nodes import has_views
 from p2pgan.sim.virtual.connected import FEW_NODES
-from p2pgan.sim.virtual.faults import Outage, outages, planned_outages, resolved
+from p2pgan.sim.virtual.faults import Outage, outages, planned_outages
 from p2pgan.sim.virtual.hardware import Disk, iterations_s, speeds
 from p2pgan.sim.virtual.links import HELD_ROUNDS, Links
 from p2pgan.sim.virtual.roles import CohortNodes
@@ -162,7 +162,7 @@ def run_to_end(
 
 
 def prepared(config: RunConfig | Plan, data_dir: Path, say: Say = unheard) -> Plan:
-    """Prepares `config` for a discrete-event simulation, expanding `virtual.preset` into settings.
+    """Prepares `config` for a discrete-event simulation.
 
     A plan is returned as it is.
 
@@ -193,9 +193,7 @@ def prepared(config: RunConfig | Plan, data_dir: Path, say: Say = unheard) -> Pl
             at="virtual.calm_s",
             hint="shorten this fault-free period at the end of the run, or lengthen the run",
         )
-    round_s = plan.exchange_every * config.virtual.iteration_s
-    virtual = resolved(config.virtual, config.seed, round_s)
-    return replace(plan, config=msgspec.structs.replace(plan.config, virtual=virtual))
+    return plan
 
 
 def physics_of(plan: Plan, overlay: Overlay) -> Physics:

@@ -16,6 +16,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.config.presets import with_preset
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DISTANCE
 from p2pgan.gan.checkpoint import Memory
@@ -226,7 +227,7 @@ def stand_in(config: RunConfig) -> StandIn:
         device="cpu",
     )
     compatibility.check(resolved, "virtual", chosen)
-    plan = StandIn(resolved, chosen, overlay, stand_in_model())
+    plan = StandIn(with_preset(resolved), chosen, overlay, stand_in_model())
     check_own_draw(plan)
     return plan
 

@@ -9,7 +9,7 @@ import zmq
 from zmq.utils.monitor import recv_monitor_message
 
 from p2pgan.daemon.health import Entrance
-from p2pgan.daemon.network import auth, sockets, transport
+from p2pgan.daemon.network import auth, intake, transport
 from p2pgan.daemon.network.auth import PLACE
 from p2pgan.daemon.network.keys import AUTHORIZED, Keyring, create
 from p2pgan.daemon.network.transport import ControlRequest, Transport
@@ -320,8 +320,8 @@ def test_a_key_whose_owner_fills_the_memory_is_let_in_again_after_a_while(
     now = [0.0]
     monkeypatch.setattr(auth, "time", SimpleNamespace(monotonic=lambda: now[0]))
     with monkeypatch.context() as flooded:
-        flooded.setattr(sockets, "LOOK_S", 0.0)
-        flooded.setattr(sockets, "received_bytes", lambda descriptor: 10**9)
+        flooded.setattr(intake, "LOOK_S", 0.0)
+        flooded.setattr(intake, "received_bytes", lambda descriptor: 10**9)
         told = until(lambda: called.of(ev.Flooded))
     assert {flood.caller for flood in told} == {"B"}
     until(lambda: [b.of(ev.LinkDown), called.of(ev.LinkDown)] and turned_away(called))

@@ -7,8 +7,8 @@ import threading
 import pytest
 import zmq
 
-from p2pgan.daemon.network import sockets
-from p2pgan.daemon.network.sockets import (
+from p2pgan.daemon.network import intake as intake_module
+from p2pgan.daemon.network.intake import (
     DRIFT_BYTES,
     GROWTH_BYTES,
     HELD_BYTES,
@@ -21,7 +21,8 @@ from p2pgan.daemon.network.sockets import (
     Intake,
 )
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.node.wire import HIGH_WATER_MARK, MOST_WINDOW
+from p2pgan.node.flow_control import MOST_WINDOW
+from p2pgan.node.wire import HIGH_WATER_MARK
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import MAX_FRAME_BYTES, MAX_HEADER_BYTES
 
@@ -45,10 +46,10 @@ class Kernel:
 @pytest.fixture
 def kernel(monkeypatch):
     made = Kernel()
-    monkeypatch.setattr(sockets, "received_bytes", made.came.get)
-    monkeypatch.setattr(sockets, "cut", made.gone.append)
+    monkeypatch.setattr(intake_module, "received_bytes", made.came.get)
+    monkeypatch.setattr(intake_module, "cut", made.gone.append)
     for pause in ("LOOK_S", "WATCH_S"):
-        monkeypatch.setattr(sockets, pause, 0.0)
+        monkeypatch.setattr(intake_module, pause, 0.0)
     return made
 
 
@@ -99,7 +100,7 @@ def test_strangers_cannot_have_members_cut_by_many_small_connections(kernel):
 
 
 def test_strangers_leave_descriptors_for_others(kernel, monkeypatch):
-    monkeypatch.setattr(sockets, "descriptors", lambda: 10 / STRANGERS)
+    monkeypatch.setattr(intake_module, "descriptors", lambda: 10 / STRANGERS)
     connections = Intake()
     for descriptor in range(15):
         connections.opened(descriptor)
@@ -175,8 +176,8 @@ def test_a_descriptor_may_have_another_connection(kernel):
 def test_connections_are_looked_at_once_a_second_or_when_the_process_has_grown(monkeypatch):
     size = [1_000_000]
     looks = []
-    monkeypatch.setattr(sockets, "resident_bytes", lambda: size[0])
-    monkeypatch.setattr(sockets, "received_bytes", looks.append)
+    monkeypatch.setattr(intake_module, "resident_bytes", lambda: size[0])
+    monkeypatch.setattr(intake_module, "received_bytes", looks.append)
     connections = Intake()
     connections.opened(7)
     for now, grown, looked in (

@@ -11,14 +11,14 @@ from unittest.mock import Mock, patch
 import pytest
 import zmq
 
-from p2pgan.daemon.control import ask
+from p2pgan.daemon.control_socket import ask
 from p2pgan.daemon.network import sockets as descriptors
 from p2pgan.daemon.network import transport
 from p2pgan.daemon.network.sockets import MESSAGES_AT_ONCE
 from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.errors import OverlayError, TransportError
+from p2pgan.node.flow_control import PATIENCE_S, START_WINDOW
 from p2pgan.node.host import carry
-from p2pgan.node.wire import PATIENCE_S, START_WINDOW
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Chunk, Leave, LeaveAck, Ping

@@ -23,7 +23,7 @@ from p2pgan.errors import P2PGanError
 from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.models import model
 from p2pgan.images.mixture.generator import MixtureGenerator
-from p2pgan.node.saving import ledger_of
+from p2pgan.node.ledger import ledger_of
 from p2pgan.overlay import files
 from p2pgan.overlay.group_file import code_of, history_of
 from p2pgan.plan.promise import shared_sums

@@ -14,7 +14,8 @@ from p2pgan.gan.model import Network
 from p2pgan.gan.modules import game
 from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
 from p2pgan.gan.modules.model import Model
-from p2pgan.gan.players import Player, Sgd
+from p2pgan.gan.optimizers import Sgd
+from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Batch, Feed, Game
 
 

@@ -14,7 +14,8 @@ from p2pgan.gan.latents import Latents
 from p2pgan.gan.modules.layer import ModuleLayer
 from p2pgan.gan.modules.pair import pair_of
 from p2pgan.gan.modules.state import Entry, copied, entries_of, seeded, tensors_of, values_of
-from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.optimizers import Adam
+from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Batch, Block, Feed
 from p2pgan.user_code import Brought
 from tests.gan.modules.pairs import PAIRS, around, discriminator, generator

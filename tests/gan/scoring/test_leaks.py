@@ -7,19 +7,9 @@ import pytest
 import torch
 from scipy import stats
 
-from p2pgan.gan.scoring.leaks import (
-    AUC_WANTED,
-    FALSE_ALARM,
-    LEAK_MAX,
-    Attack,
-    CopyPower,
-    Estimate,
-    FoundCopies,
-    MembershipPower,
-    by_gaussian,
-    by_nearest_sample,
-    thumbnails,
-)
+from p2pgan.gan.scoring.leaks import FALSE_ALARM, Attack, Estimate, FoundCopies, thumbnails
+from p2pgan.gan.scoring.membership import by_gaussian, by_nearest_sample
+from p2pgan.gan.scoring.power import AUC_WANTED, LEAK_MAX, CopyPower, MembershipPower
 
 
 def scores(count, lead=0.0):

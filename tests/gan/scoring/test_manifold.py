@@ -6,8 +6,8 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.gan.scoring import quality as manifold
-from p2pgan.gan.scoring.quality import NEIGHBORS, Manifold, precision_recall
+from p2pgan.gan.scoring import manifold
+from p2pgan.gan.scoring.manifold import NEIGHBORS, Manifold, precision_recall
 
 seeds = st.integers(0, 2**32 - 1)
 

@@ -9,8 +9,9 @@ from torch.nn import functional
 
 from p2pgan.config.scorers import RANDOM
 from p2pgan.data.datasets import load
-from p2pgan.gan.scoring.scorer import RANDOM_FEATURES as FEATURES
-from p2pgan.gan.scoring.scorer import RandomFeatures, load_scorer
+from p2pgan.gan.scoring.random_features import RANDOM_FEATURES as FEATURES
+from p2pgan.gan.scoring.random_features import RandomFeatures
+from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import reference, score
 from p2pgan.pixels import to_float
 from p2pgan.seeds import EVERYONE, stream

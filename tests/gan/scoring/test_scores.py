@@ -11,12 +11,11 @@ from hypothesis import strategies as st
 
 from p2pgan.data.datasets import load
 from p2pgan.errors import ConfigError
+from p2pgan.gan.scoring.noisy_fid import NoiseScales, distance_to_noisy, symmetric
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import (
-    NoiseScales,
     Reference,
     activations,
-    distance_to_noisy,
     frechet_distance,
     frechet_distances,
     mode_score,
@@ -24,7 +23,6 @@ from p2pgan.gan.scoring.scores import (
     reference,
     score,
     scores_of,
-    symmetric,
 )
 from p2pgan.pixels import to_float
 

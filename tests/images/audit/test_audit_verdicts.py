@@ -9,9 +9,10 @@ import torch
 
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.training import SiteConfig
-from p2pgan.gan.scoring.leaks import Attack, CopyPower, Estimate, FoundCopies, MembershipPower
+from p2pgan.gan.scoring.leaks import Attack, Estimate, FoundCopies
+from p2pgan.gan.scoring.power import CopyPower, MembershipPower
+from p2pgan.images.audit import answers as audit_answers
 from p2pgan.images.audit import left
-from p2pgan.images.audit import measures as audit_answers
 from p2pgan.images.audit import report as audit
 from p2pgan.images.audit.audited_sites import Site, Subject
 from p2pgan.record import schema

@@ -9,7 +9,7 @@ from torch import nn
 from torch.nn import functional
 
 from p2pgan.config.image_form import VOID
-from p2pgan.gan.scoring.utility import dice_by_label, overlap_loss
+from p2pgan.gan.scoring.segmenter import dice_by_label, overlap_loss
 from p2pgan.images.example_sites import drawn_shapes
 from p2pgan.images.joint import masks
 from p2pgan.images.joint.examples import DescribedImages

@@ -9,7 +9,8 @@ import torch
 
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import model
-from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.optimizers import Adam
+from p2pgan.gan.players import Player
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.size_table import AGE_UNIT, WARM_UP, SizeTable
 from p2pgan.images.joint.descent import Descent

@@ -6,8 +6,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from p2pgan.config.virtual import VirtualConfig
-from p2pgan.sim.virtual.faults import (
+from p2pgan.config.presets import (
     CRASHES_AND_RESTARTS,
     CRASHES_FOR_GOOD,
     LENGTHS,
@@ -16,6 +15,7 @@ from p2pgan.sim.virtual.faults import (
     LogRange,
     resolved,
 )
+from p2pgan.config.virtual import VirtualConfig
 
 RANDOM = VirtualConfig(preset="random")
 SEEDS = range(600)

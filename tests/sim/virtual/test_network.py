@@ -5,7 +5,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.node.wire import HIGH_WATER_MARK, PATIENCE_S, START_WINDOW
+from p2pgan.node.flow_control import PATIENCE_S, START_WINDOW
+from p2pgan.node.wire import HIGH_WATER_MARK
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Chunk, Leave
