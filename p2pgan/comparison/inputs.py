@@ -1,7 +1,7 @@
 """Notices when the files that a comparison's finished runs have read are no longer the same.
 
 Settings only name the images and the overlay. Each finished run therefore keeps digests of what
-they held, and a comparison goes on only while those hold.
+they held, and a comparison goes on only while those hold. A run without them has its overlay.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,7 +14,9 @@ import msgspec
 import numpy as np
 
 from p2pgan.errors import RecordError
+from p2pgan.overlay import files
 from p2pgan.overlay.formats import nodelink
+from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 
@@ -23,18 +25,25 @@ Inputs = Mapping[str, str]
 
 _FILE: Final = "inputs.json"
 
+_LINKS: Final = "nodes or links of the overlay"
+
 
 def inputs_of(plan: LoadedPlan) -> Inputs:
-    data, virtual = plan.dataset, plan.config.virtual
+    data, virtual, overlay = plan.dataset, plan.config.virtual, plan.system.with_hubs(plan.overlay)
     arrays = data.images, data.training_targets, data.test_images, data.held_out_targets
     tables = [one for one in (virtual.speeds, virtual.sessions) if one.startswith("file:")]
     parts: dict[str, Iterable[np.ndarray | bytes]] = {
         "images": (*arrays, *plan.shards.values(), *plan.tests.values()),
-        "nodes or links of the overlay": [nodelink.render(plan.system.with_hubs(plan.overlay))],
+        **({} if plan.system.hubs else {_LINKS: _links_of(overlay)}),
+        "details of the overlay": [nodelink.render(overlay)],
         "networks of `--from`": [one.numpy(force=True) for one in plan.given_vectors.values()],
         "speeds or sessions": [Path(one.removeprefix("file:")).read_bytes() for one in tables],
     }
     return {name: _digest(values) for name, values in parts.items()}
+
+
+def _links_of(overlay: Overlay) -> list[bytes]:
+    return [repr((sorted(overlay.nodes), sorted(map(sorted, overlay.graph.edges)))).encode()]
 
 
 def _digest(parts: Iterable[np.ndarray | bytes]) -> str:
@@ -58,9 +67,10 @@ def check_inputs(today: Inputs, directory: RunDirectory) -> bool:
     then: Inputs = {}
     with suppress(OSError, msgspec.DecodeError):
         then = msgspec.json.decode((directory.path / _FILE).read_bytes(), type=dict[str, str])
-    if changed := [name for name, digest in today.items() if then.get(name, digest) != digest]:
+    known = then or {_LINKS: _digest(_links_of(files.read(directory.overlay_json)))}
+    if changed := [name for name, digest in today.items() if known.get(name, digest) != digest]:
         raise RecordError(
-            message=f"the {' and the '.join(changed)} have changed since the run "
+            message=f"the {changed[0]} have changed since the run "
             f"`{directory.path.name}` was trained, so it cannot be ranked beside new ones",
             at=str(directory.path.parent.parent),
             hint="undo the change, or choose a new folder with `--out`",

@@ -170,7 +170,7 @@ def compare(
         manifest, todo = _state(base, design, all_planned, directory)
         if todo and unchecked:
             warn(
-                "cannot tell whether the images or the overlay have changed since "
+                "cannot tell whether the images have changed since "
                 f"{names_text(unchecked)} trained; if they have, give another `--out`"
             )
         directory.write(manifest)

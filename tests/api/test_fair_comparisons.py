@@ -38,9 +38,12 @@ def test_changed_images_are_refused_and_their_folder_is_not_named(compared, tmp_
     assert len(compared(**given, seeds=2).runs) == 2
 
 
-def test_a_changed_overlay_file_is_refused(compared, tmp_path):
+@pytest.mark.parametrize("has_digests", [True, False])
+def test_a_changed_overlay_file_is_refused(compared, tmp_path, has_digests):
     (overlay := tmp_path / "map.edges").write_text("0 1\n1 2\n")
     compared(overlay=overlay, seeds=[0])
+    if not has_digests:
+        next(tmp_path.glob("out/**/inputs.json")).unlink()
     overlay.write_text("0 1\n1 2\n2 0\n")
     with pytest.raises(p2pgan.RecordError, match="links of the overlay have changed"):
         compared(overlay=overlay, seeds=[1])
@@ -49,7 +52,7 @@ def test_a_changed_overlay_file_is_refused(compared, tmp_path):
 def test_a_run_whose_inputs_are_not_known_is_ranked_with_a_warning(compared, tmp_path):
     compared(seeds=1)
     next(tmp_path.glob("out/**/inputs.json")).unlink()
-    with pytest.warns(UserWarning, match="cannot tell whether the images or the overlay"):
+    with pytest.warns(UserWarning, match="cannot tell whether the images"):
         assert len(compared(seeds=2).runs) == 2
 
 
