@@ -16,6 +16,7 @@ from torch import Tensor
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.own import Exchange, Message
 from p2pgan.mixing.own_calls import OwnCode, check_memory, checked_vector, described, is_finite
+from p2pgan.text.notes import warn
 from p2pgan.types import Net
 from p2pgan.user_code import blamed, defined_at
 
@@ -89,6 +90,7 @@ class OwnMessages:
             entries = {name[2:]: one for name, one in named if name.startswith(f"{net}.")}
             return self._read(net, entries, own_P)
         except Exception as error:  # PyTorch raises many types for the shapes in a header
+            warn(f"a neighbor's message could not be read, and is left out - at {self._place}")
             raise ValueError(str(error)) from error
 
     def received(self, net: Net, data: bytes, own_P: Tensor) -> Received:

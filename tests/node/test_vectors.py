@@ -146,6 +146,7 @@ def test_it_aims_with_what_it_has_received():
     assert voice.tell(order(peer="3"), own) == own, "it has not heard from that one"
 
 
+@pytest.mark.filterwarnings("ignore:a neighbor's message could not be read")
 def test_the_gate_checks_what_an_own_message_stands_for():
     code = brought(f"{Path(__file__).parents[2] / 'examples/rules/top_k.py'}:top_k", "--algorithm")
     experiment = experiment_of("float32", algorithm=register_algorithm(code))

@@ -132,3 +132,14 @@ def test_a_wrong_message_is_named_at_its_sender(tmp_path, clock, hooks, said):
         simulated(
             tmp_path, clock, algorithm=p2pgan.Algorithm(**hooks), iterations=4, exchange_every=1
         )
+
+
+def test_a_read_that_fails_only_at_the_receivers_is_warned_of(tmp_path, clock):
+    def read(own, message):
+        if not own.equal(message["vector"]):
+            raise ValueError("it reads only its own messages")
+        return own
+
+    rule = p2pgan.Algorithm(send=lambda at, own: {"vector": own}, read=read)
+    with pytest.warns(UserWarning, match="could not be read"):
+        simulated(tmp_path, clock, algorithm=rule)
