@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 
 import typer
 
@@ -13,15 +13,13 @@ from p2pgan.cli.options import TRACKERS_HELP, ForceOption, JsonOption, values_of
 from p2pgan.cli.terminal import print_json
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.paths import check_free
-
-if TYPE_CHECKING:
-    pass
+from p2pgan.text.reading import has_bytes
 
 
 def _check_replaceable(out: Path, what: str, signature: str, *, force: bool) -> None:
     """Refuses an existing file, unless `force` is set and it holds the `signature` of our own."""
     with suppress(OSError):  # writing then says what is wrong
-        if out.is_file() and signature.encode() not in out.read_bytes():
+        if out.is_file() and not has_bytes(out, signature.encode()):
             raise RecordError(
                 message=f"the file exists, and is no {what} that this command has written",
                 at=str(out),
@@ -210,6 +208,8 @@ def fetch(
 
     Example: p2pgan logs fetch tcp://10.0.0.3:5550 --keys watch --follow
     """
+    from p2pgan.record.problems import INCOMPLETE
+
     mirror = mirror_of(members or (), keys, overlay)
     typer.echo(str(mirror.copy(out)))
     if follow:
@@ -218,3 +218,5 @@ def fetch(
         except KeyboardInterrupt:
             mirror.close()
             raise typer.Exit(EXIT_INTERRUPTED) from None
+    elif not mirror.is_whole:
+        raise typer.Exit(INCOMPLETE)

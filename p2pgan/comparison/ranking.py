@@ -26,16 +26,8 @@ from p2pgan.comparison.contests import (
 )
 from p2pgan.comparison.costs import FACTORS, Cost, rated_groups
 from p2pgan.comparison.curves import Curves
-from p2pgan.comparison.read import (
-    ALONE,
-    SENT,
-    VIRTUAL_S,
-    GridResults,
-    Group,
-    is_pool,
-    median_of,
-    with_pools,
-)
+from p2pgan.comparison.pools import ALONE, is_pool, with_pools
+from p2pgan.comparison.read import SENT, VIRTUAL_S, GridResults, Group, median_of
 from p2pgan.comparison.tables import REAL, markdown_table, varied_texts
 from p2pgan.text.escaping import markdown_code, markdown_text
 from p2pgan.text.wording import bytes_text, count_text, figure_text, number_text

@@ -8,7 +8,7 @@ import math
 import re
 import statistics
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from itertools import product
 from pathlib import Path
@@ -23,7 +23,6 @@ from p2pgan.config.toml import flat, merge, nested
 from p2pgan.config.virtual import missed
 from p2pgan.data.datasets import DATASETS
 from p2pgan.errors import ConfigError, RecordError
-from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.plan.extending import stored_config
 from p2pgan.text.wording import count_text
 from p2pgan.user_code import label_in
@@ -424,97 +423,3 @@ def _state(summary: Mapping[str, Any], figures: Mapping[str, float | None]) -> S
 
 def _finite(value: object) -> float | None:
     return float(value) if isinstance(value, int | float) and math.isfinite(value) else None
-
-
-# --------------------------------------------------------------------------------------------------
-# Gives methods and varied values the short names that a comparison's tables and figures show.
-#
-# Folders, CSV and JSON keep the stored names, which never depend on the other runs.
-
-
-def labeled(comparison: GridResults) -> GridResults:
-    """Returns the results, in the same order, with short names wherever those are unambiguous."""
-    manifest = comparison.manifest
-    methods = _labels("algorithm", comparison.axis("algorithm"), {*ALGORITHMS, *manifest.variants})
-    values = {key: _labels(key, comparison.values(key)) for key in manifest.vary}
-
-    def shown(cell: Cell) -> Cell:
-        vary = {key: values.get(key, {}).get(repr(one), one) for key, one in cell.vary.items()}
-        return replace(cell, algorithm=methods[repr(cell.algorithm)], vary=vary)
-
-    return GridResults(
-        manifest=replace(manifest, cells=tuple(map(shown, manifest.cells))),
-        rows=tuple(replace(row, cell=shown(row.cell)) for row in comparison.rows),
-    )
-
-
-def _labels(key: str, values: Iterable[Any], taken: Collection[str] = ()) -> dict[str, Any]:
-    """Returns the label of each distinct value by its `repr`; the value itself if labels clash."""
-    pairs = [(value, _short(key, value)) for value in values]
-    uses = Counter(repr(label) for _, label in pairs)
-    return {
-        repr(value): label if uses[repr(label)] == 1 and str(label) not in taken else value
-        for value, label in pairs
-    }
-
-
-def _short(key: str, value: Any) -> Any:
-    if isinstance(value, list | tuple):
-        return "; ".join(map(str, value)) or "none"
-    if not isinstance(value, str):
-        return value
-    if key != "overlay":
-        return label_in(value)
-    named_graph = re.fullmatch(r"graph:(\w+)-[0-9a-f]+", value)
-    return named_graph[1] if named_graph else Path(value).name
-
-
-# --------------------------------------------------------------------------------------------------
-# Adds the pooled samples of nodes that train alone to a comparison, as a method of their own.
-
-ALONE: Final = "standalone"
-
-_MARK: Final = ", samples mixed"
-"""Ends the method's name. No variant can have it, because their names have no commas."""
-
-_OF_POOL: Final = {
-    **{f"scores.{name}.mean": f"together.{name}" for name in ("fid", "ms")},
-    **{
-        f"quality.{name}.mean": f"quality.together.{name}"
-        for name in ("fid", "ms", "recall", "copies")
-    },
-    "usefulness.samples": "usefulness.together",
-    "metric.mean": "metric.together",
-}
-"""For each metric of the pool, the metric of the run that holds it."""
-
-_SHARED: Final = (
-    *("real.", "quality.real.", "usefulness.real", "scores.fid.samples", "quality.samples"),
-    *("quality.copies_limit.", "uncertainty.", "iterations", "speed."),
-)
-"""The prefixes of the metrics that the pool has in common with its run."""
-
-
-def with_pools(comparison: GridResults) -> GridResults:
-    """Returns the results with a further row after those of each group that trains alone."""
-    rows: list[RunResults] = []
-    for group in comparison.groups:
-        rows += group.rows
-        if group.algorithm == ALONE and any("together.fid" in row.figures for row in group.rows):
-            rows += map(_pool, group.rows)
-    if len(rows) == len(comparison.rows):
-        return comparison
-    manifest = replace(comparison.manifest, cells=tuple(row.cell for row in rows))
-    return GridResults(manifest=manifest, rows=tuple(rows))
-
-
-def is_pool(group: Group) -> bool:
-    return group.variant.endswith(_MARK)
-
-
-def _pool(row: RunResults) -> RunResults:
-    figures = {path: value for path, value in row.figures.items() if path.startswith(_SHARED)}
-    figures |= {path: row.figures[its] for path, its in _OF_POOL.items() if its in row.figures}
-    cell = replace(row.cell, variant=row.cell.name + _MARK, is_default=False)
-    settings = {key: value for key, value in row.settings.items() if key != "warnings"}
-    return replace(row, cell=cell, figures=figures, settings=settings)

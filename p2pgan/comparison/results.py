@@ -11,16 +11,10 @@ from p2pgan.comparison.costs import costs_document
 from p2pgan.comparison.curves import RunCurve, read_curve
 from p2pgan.comparison.differences import differences_of, differences_text
 from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.labels import labeled
+from p2pgan.comparison.pools import with_pools
 from p2pgan.comparison.ranking import contests_text, costs_text, ranking_text
-from p2pgan.comparison.read import (
-    FinalRecord,
-    GridResults,
-    Group,
-    RunResults,
-    labeled,
-    read,
-    with_pools,
-)
+from p2pgan.comparison.read import FinalRecord, GridResults, Group, RunResults, read
 from p2pgan.comparison.tables import omissions_text, overview, to_csv, to_document, to_markdown
 from p2pgan.config.scorers import FEW_TESTS
 from p2pgan.errors import P2PGanError, RecordError

@@ -23,15 +23,8 @@ from p2pgan.comparison.cells import (
 )
 from p2pgan.comparison.contests import COPIES, lacks_tests
 from p2pgan.comparison.directory import decides_runs
-from p2pgan.comparison.read import (
-    SENT,
-    TITLES,
-    VIRTUAL_S,
-    GridResults,
-    Group,
-    median_of,
-    with_pools,
-)
+from p2pgan.comparison.pools import with_pools
+from p2pgan.comparison.read import SENT, TITLES, VIRTUAL_S, GridResults, Group, median_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, keys, merge, nested, value_of
 from p2pgan.mixing.algorithms import ALGORITHMS

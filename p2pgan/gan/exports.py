@@ -1,7 +1,6 @@
 """Exports a generator as a PyTorch, ONNX or safetensors file for use without p2pgan."""
 
 import io
-import json
 import logging
 import warnings
 import zipfile
@@ -15,12 +14,11 @@ import safetensors.torch
 import torch
 from torch import Tensor, nn
 
-from p2pgan.errors import ConfigError
+from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.modules.task_network import Samples
 from p2pgan.gan.plain_module import PlainGenerator
+from p2pgan.text.reading import has_bytes, read_json
 from p2pgan.user_code import blamed
-
-_JSON_MAX: Final = 10**7
 
 ABOUT: Final = "about"
 """The key under which an exported file stores the generator's JSON description."""
@@ -213,7 +211,7 @@ def is_export(path: Path) -> bool:
             case ".json":
                 return describes(path, "usage")
             case ".py":
-                return "in plain PyTorch; its weights lie beside it" in path.read_text("utf-8")[:99]
+                return has_bytes(path, b"in plain PyTorch; its weights lie beside it", within=99)
             case ".safetensors":
                 with safetensors.safe_open(path, framework="np") as file:
                     return '"p2pgan"' in (file.metadata() or {}).get("about", "")
@@ -222,11 +220,12 @@ def is_export(path: Path) -> bool:
                     abouts = (name for name in archive.namelist() if name.endswith("/about"))
                     return any(b'"p2pgan"' in archive.read(name) for name in abouts)
             case ".onnx":
-                return b'"p2pgan"' in path.read_bytes()
+                return has_bytes(path, b'"p2pgan"')
     return False
 
 
 def describes(path: Path, key: str) -> bool:
     """Returns whether a JSON file is one that p2pgan has written, and has this entry."""
-    about = json.loads(path.read_bytes()) if path.stat().st_size < _JSON_MAX else None
-    return isinstance(about, dict) and about.keys() >= {"p2pgan", key}
+    with suppress(CheckpointError):
+        return (read_json(path, dict[str, Any], CheckpointError) or {}).keys() >= {"p2pgan", key}
+    return False

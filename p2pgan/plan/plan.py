@@ -18,7 +18,8 @@ import numpy as np
 from torch import Tensor
 from torch.nn.functional import pad
 
-from p2pgan.compression.formats import Codec, Sender
+from p2pgan.compression.error_feedback import Sender
+from p2pgan.compression.formats import Codec
 from p2pgan.compression.sparse import Copies, SparseCodec
 from p2pgan.config.image_form import aspect_text, ratio_of
 from p2pgan.config.run import RunConfig

@@ -1,6 +1,8 @@
 """Reads the files that users write or hand on, and refuses any that is too large or too deep."""
 
 import gzip
+import mmap
+import sys
 import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -39,6 +41,18 @@ def read_bytes(path: Path, error: type[P2PGanError], most_bytes: int = BYTES_MAX
         raise error(message=f"cannot read the file: {reason}", at=str(path)) from None
     check_size(len(data), path, error, most_bytes)
     return data
+
+
+def has_bytes(path: Path, wanted: bytes, within: int = sys.maxsize) -> bool:
+    """Returns whether a file of any size holds `wanted` in its first bytes.
+
+    Raises:
+        OSError: if it cannot be read.
+    """
+    if not path.stat().st_size:  # an empty file cannot be mapped
+        return False
+    with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
+        return data.find(wanted, 0, within) >= 0
 
 
 def check_size(size: int, at: object, error: type[P2PGanError], most_bytes: int) -> None:

@@ -13,8 +13,13 @@ _FAILED: Final = r"N/A|NV$|(REF|VALUE|NAME|NUM|DIV/0|BEZUG|WERT)[!?]|(NV|[A-Z/0]
 _COMMENT: Final = re.compile(rf'\s*(#(?!{_FAILED})|%|//|```|"# )')
 """The start of a comment or a code fence; `#N/A` and `#REF!` are cells of a spreadsheet."""
 
-_REMARK: Final = re.compile(r"\s#\s|(?<![0-9])\s%\s| #(?=[A-Z]?[a-z][^\t,;|]*$)")
+_QUOTED: Final = r'(?<![^\s,;|])"(""|[^"])*"?'
+
+_REMARK: Final = r"\s#\s|(?<![0-9])\s%\s| #(?=[A-Z]?[a-z][^\t,;|]*$)"
 """The start of a comment at the end of a line. `Ward #3` and `#REF!` are none."""
+
+_REMARK_AFTER_WORDS: Final = rf"\s#(?!{_FAILED})"
+"""The same where spaces separate the cells."""
 
 _SPACED: Final = re.compile(r"[^\s,;|]+ +[^\s,;|]+\s+[-+]?[0-9][-+.,eE\s0-9]*")
 """Two words and then numbers, in which a comma or a tab separates no columns."""
@@ -57,13 +62,13 @@ def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> TextTab
     Raises:
         error: if a quote is not closed.
     """
-    lines = [*map(_without_comment, lines)]
+    lines = ["" if is_comment(line) else _before(_REMARK, line) for line in lines]
     if lines and (declared := re.fullmatch(r'"?sep=([,;|\t ])"?[,;\s]*', lines[0])):
         separator, lines = declared[1], ["", *lines[1:]]
     else:
         separator = _separator([line for line in lines if line.strip()][:_SAMPLE])
     if separator == " ":
-        lines = [" ".join(line.split()) for line in lines]
+        lines = [" ".join(_before(_REMARK_AFTER_WORDS, line).split()) for line in lines]
     rows = []
     for line, fields in _fields(lines, separator, at, error):
         cells = [unicodedata.normalize("NFC", one).replace("\u00a0", " ").strip() for one in fields]
@@ -80,9 +85,10 @@ def is_comment(line: str) -> bool:
     return _COMMENT.match(line) is not None
 
 
-def _without_comment(line: str) -> str:
-    quoted, quote, rest = line.rpartition('"')
-    return "" if is_comment(line) else quoted + quote + _REMARK.split(rest, maxsplit=1)[0]
+def _before(remark: str, line: str) -> str:
+    """Returns a line up to the first `remark` that stands outside a quoted cell."""
+    found = re.finditer(f"{_QUOTED}|(?P<remark>{remark})", line)
+    return next((line[: one.start()] for one in found if one["remark"]), line)
 
 
 def column_name(cell: str) -> str:

@@ -8,8 +8,9 @@ from scipy import stats
 
 from p2pgan.comparison.contests import contests, paired, winners
 from p2pgan.comparison.directory import Cell, Manifest
+from p2pgan.comparison.pools import with_pools
 from p2pgan.comparison.ranking import contests_text, ranking_text
-from p2pgan.comparison.read import GridResults, RunResults, with_pools
+from p2pgan.comparison.read import GridResults, RunResults
 from p2pgan.comparison.tables import overview, to_markdown
 
 FID, COPIES = "quality.fid.mean", "quality.copies.mean"

@@ -7,7 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from p2pgan.comparison.directory import Cell, Manifest
-from p2pgan.comparison.read import GridResults, fits, labeled, read
+from p2pgan.comparison.labels import labeled
+from p2pgan.comparison.read import GridResults, fits, read
 from p2pgan.comparison.results import write_results
 from p2pgan.comparison.tables import to_markdown
 from p2pgan.errors import RecordError

@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.compression.formats import Codec, Sender
+from p2pgan.compression.error_feedback import Sender
+from p2pgan.compression.formats import Codec
 
 TRAINED, SIZE = 200, 210
 MESSAGES = 300

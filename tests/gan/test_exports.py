@@ -14,7 +14,7 @@ from safetensors import safe_open
 from torch import nn
 
 from p2pgan.errors import CheckpointError, ConfigError
-from p2pgan.gan.exports import KINDS, encode, endings, usage
+from p2pgan.gan.exports import KINDS, encode, endings, is_export, usage
 from p2pgan.gan.latents import ask_for
 from p2pgan.gan.layers import Linear, MinibatchDiscrimination
 from p2pgan.gan.model import Network
@@ -304,3 +304,10 @@ def test_a_plain_discriminator_gives_the_logits_of_its_weights():
     module = plain_discriminator(CONV, weights)
     weights.zero_()
     torch.testing.assert_close(module(images), expected)
+
+
+@pytest.mark.parametrize("name", ["a.json", "a.py", "a.onnx", "a.pt2", "a.safetensors"])
+@pytest.mark.parametrize("content", [b"", b"[" * 10**5, b'{"a":' * 10**5, b"\xff\xfe"], ids=len)
+def test_a_strange_file_is_no_export(tmp_path, name, content):
+    (tmp_path / name).write_bytes(content)
+    assert not is_export(tmp_path / name)

@@ -14,3 +14,17 @@ def test_rows_know_their_lines(separator):
 def test_a_quote_does_not_swallow_the_rest():
     with pytest.raises(ConfigError, match="not closed - at x: line 2"):
         table_of(["a,b", 'b,c,"far', "c,d"], "x", ConfigError)
+
+
+@pytest.mark.parametrize("separator", [",", ";", "\t", " "])
+@pytest.mark.parametrize("cell", ["c", "no. # 3", 'the "far" # one'])
+@pytest.mark.parametrize("comment", ['# the "slow" one', '# 5" disk', "#old", '# "a", "b"'])
+def test_a_comment_changes_no_row(separator, cell, comment):
+    quoted = '"' + cell.replace('"', '""') + '"'
+    lines = [f"a{separator}b", f"b{separator}{quoted} {comment}"]
+    assert table_of(lines, "x", ConfigError).rows == [(1, ["a", "b"]), (2, ["b", cell])]
+
+
+@pytest.mark.parametrize("comment", ["#TODO", "#VPN", "#3"])
+def test_among_words_any_hash_begins_a_comment(comment):
+    assert table_of([f"a b c {comment}"], "x", ConfigError).rows == [(1, ["a", "b", "c"])]
