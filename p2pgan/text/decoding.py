@@ -1,5 +1,6 @@
 """Decodes text files as editors, shells and spreadsheets save them."""
 
+import codecs
 import re
 from typing import Final
 
@@ -25,7 +26,7 @@ def decode(data: bytes, at: str, error: type[P2PGanError]) -> str:
     # With so small a sample, the first encoding that fits all bytes wins. A larger one would judge
     # the text by its looks, and take UTF-8 with arrows or units for Windows-1252.
     found = from_bytes(
-        data,
+        data.removeprefix(codecs.BOM_UTF8),  # a line in Windows-1252 may have been appended
         cp_isolation=_ENCODINGS,
         steps=1,
         chunk_size=1,

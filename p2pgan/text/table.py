@@ -13,7 +13,7 @@ _FAILED: Final = r"N/A|NV$|(REF|VALUE|NAME|NUM|DIV/0|BEZUG|WERT)[!?]|(NV|[A-Z/0]
 _COMMENT: Final = re.compile(rf'\s*(#(?!{_FAILED})|%|//|```|"# )')
 """The start of a comment or a code fence; `#N/A` and `#REF!` are cells of a spreadsheet."""
 
-_QUOTED: Final = r'(?<![^\s,;|])"(""|[^"])*"?'
+_QUOTED: Final = r'(?<![^\s,;|])"(""|[^"])*("|(?P<open>$))'
 
 _REMARK: Final = r"\s#\s|(?<![0-9])\s%\s| #(?=[A-Z]?[a-z][^\t,;|]*$)"
 """The start of a comment at the end of a line. `Ward #3` and `#REF!` are none."""
@@ -53,22 +53,27 @@ class TextTable(NamedTuple):
         return f"`{self.separator.join(row.cells)[:80]}`"
 
 
-def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> TextTable:
+def table_of(
+    lines: Sequence[str], at: str, error: type[P2PGanError], *, has_remarks: bool = True
+) -> TextTable:
     """Parses lines into a table, whose separator is a tab, a semicolon, a comma, `|` or space.
 
     Comments, empty rows and empty columns at the left are left out. Cells lose their quotes and the
     spaces around them, and are Unicode-normalized (NFC). `at` is the file's name, for messages.
+    Without `has_remarks`, only a table of words can have comments at the ends of its lines.
 
     Raises:
-        error: if a quote is not closed.
+        error: if a quote is not closed, or a `#` may as well be part of a cell.
     """
-    lines = ["" if is_comment(line) else _before(_REMARK, line) for line in lines]
+    whole, lines = lines, [*_uncommented(lines, has_remarks=has_remarks)]
     if lines and (declared := re.fullmatch(r'"?sep=([,;|\t ])"?[,;\s]*', lines[0])):
         separator, lines = declared[1], ["", *lines[1:]]
     else:
         separator = _separator([line for line in lines if line.strip()][:_SAMPLE])
     if separator == " ":
         lines = [" ".join(_before(_REMARK_AFTER_WORDS, line).split()) for line in lines]
+    elif has_remarks:
+        _check_remarks(whole, lines, at, error)
     rows = []
     for line, fields in _fields(lines, separator, at, error):
         cells = [unicodedata.normalize("NFC", one).replace("\u00a0", " ").strip() for one in fields]
@@ -83,6 +88,32 @@ def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> TextTab
 
 def is_comment(line: str) -> bool:
     return _COMMENT.match(line) is not None
+
+
+def _uncommented(lines: Sequence[str], *, has_remarks: bool) -> Iterator[str]:
+    """Yields the lines without comments. A line that continues a quoted cell stays whole."""
+    is_in_cell = False
+    for line in lines:
+        kept = line
+        if not is_in_cell:
+            kept = "" if is_comment(line) else _before(_REMARK, line) if has_remarks else line
+        if '"' in kept:
+            quoted = re.finditer(_QUOTED, '"' * is_in_cell + kept)
+            is_in_cell = any(one["open"] is not None for one in quoted)
+        yield kept
+
+
+def _check_remarks(
+    whole: Sequence[str], kept: Sequence[str], at: str, error: type[P2PGanError]
+) -> None:
+    """Refuses a comment that may be the end of a name, as in `Ward # 1`."""
+    for number, (line, cells) in enumerate(zip(whole, kept, strict=True), 1):
+        if cells.strip() and re.fullmatch(r"\s#\s[0-9]+\s*([\t,;|].*)?", line[len(cells) :]):
+            raise error(
+                message="this `#` may begin a comment, or be part of a cell",
+                at=f"{at}: line {number}",
+                hint="put the cell in double quotes, or remove the comment",
+            )
 
 
 def _before(remark: str, line: str) -> str:
@@ -100,7 +131,7 @@ def _separator(lines: Sequence[str]) -> str:
     """Returns the separator that most lines have outside their quotes."""
     votes = Counter[str]()
     for line in lines:
-        bare = re.sub(r'"[^"]*"', "q", line).strip()
+        bare = re.sub(r'"[^"]*"', "q", line).replace(",\t", ",").replace(";\t", ";").strip()
         marks = [mark for mark in "\t;,|" if mark in bare and not _SPACED.fullmatch(bare)]
         votes.update(marks or " " * (" " in bare))
     return max("\t;,| ", key=votes.__getitem__) if votes else " "

@@ -28,3 +28,17 @@ def test_a_comment_changes_no_row(separator, cell, comment):
 @pytest.mark.parametrize("comment", ["#TODO", "#VPN", "#3"])
 def test_among_words_any_hash_begins_a_comment(comment):
     assert table_of([f"a b c {comment}"], "x", ConfigError).rows == [(1, ["a", "b", "c"])]
+
+
+def test_a_hash_that_may_be_part_of_a_name_is_asked_about():
+    with pytest.raises(ConfigError, match="part of a cell - at x: line 2"):
+        table_of(["a,b", "Lab,Ward # 1"], "x", ConfigError)
+
+
+@pytest.mark.parametrize("separator", [",", ";", "\t", ",\t", ";\t"])
+@pytest.mark.parametrize("cell", ["Grade # 1", "tumor % area", "a #b", "seen\n# 2 of 3"])
+def test_without_remarks_every_cell_stays_whole(separator, cell):
+    written = f'"{cell}"' if "\n" in cell else cell
+    text = f"# title\nx{separator}y\n{written}{separator}b\n# last"
+    table = table_of(text.split("\n"), "x", ConfigError, has_remarks=False)
+    assert [row.cells for row in table.rows] == [["x", "y"], [cell, "b"]]

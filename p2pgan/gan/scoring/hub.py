@@ -43,10 +43,11 @@ def fetched(file: HubFile, network: str) -> Path:
     except Exception as error:  # noqa: BLE001 - the client passes on its libraries' errors
         reason = str(error).strip().partition("\n")[0] or type(error).__name__
         command = f"hf download {file.repository} {file.name} --revision {file.revision}"
+        first = f"`{FOLDER_VARIABLE}`" if folder else "the network and the folder `HF_HOME`"
         raise ConfigError(
             message=f"cannot get the pretrained weights {file.repository}: {reason}",
             at=f"`{network}`",
-            hint=f"check the network and the folder `HF_HOME`, or run `{command} --local-dir "
+            hint=f"check {first}, or run `{command} --local-dir "
             f"FOLDER/{file.repository}` on another machine and set `{FOLDER_VARIABLE}=FOLDER` here",
         ) from None
     if actual != file.sha256:

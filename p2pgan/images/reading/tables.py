@@ -3,10 +3,10 @@
 import json
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final
 
@@ -106,7 +106,7 @@ class TableReader:
         elif suffix == ".jsonl":
             rows = _json_lines(text, at)
         else:
-            rows = self._list(text, inside) or table_of(text.split("\n"), at, DataError).rows
+            rows = self._list(text, inside) or _table_rows(text, at)
         if rows is None:
             return None
         for scope in scopes[:-1]:
@@ -172,6 +172,26 @@ class TableReader:
         if 2 * sum(bool(names.find(line)) for _, line in lines[:20]) < len(lines[:20]):
             return []
         return [Row(0, ["file"]), *(Row(n, [line]) for n, line in lines)]
+
+
+def _table_rows(text: str, at: str) -> list[Row]:
+    """Returns a table's rows. Its header may begin with `#`, as NumPy writes it."""
+    lines = text.split("\n")
+    rows = table_of(lines, at, DataError, has_remarks=False).rows
+    above = rows[0].line - 2 if rows else -1
+    if above >= 0 and lines[above].startswith("#") and not _known_columns(rows[0]):
+        header = re.sub(r"^#\s*(?=\w)", "", lines[above]).replace("#", "number", 1)
+        both = table_of([header, lines[above + 1]], at, DataError, has_remarks=False).rows
+        if _known_columns(both[0]) and len(both[0].cells) >= len(rows[0].cells):
+            return [Row(above + 1, both[0].cells), *rows]
+    return rows
+
+
+def _known_columns(row: Row, given: Collection[str] = ()) -> int:
+    """Returns how many kinds of column a row names, counting each of the `given` keys as one."""
+    keys = [*map(column_key, row.cells)] if len(row.cells) > 1 else []
+    kinds = sum(any(map(kind.fullmatch, keys)) for kind in (FILE, LABEL, PATIENT))
+    return kinds + len({*given}.intersection(keys))
 
 
 def _matched(rules: Rules, rows: list[Row], names: _Names, inside: Inside, at: str) -> LabelTable:
@@ -303,12 +323,7 @@ def _header(
 ) -> tuple[list[str], list[Row]]:
     """Returns the column names and the data rows. Rows above the header are ignored."""
     given = {column_key(name) for name in (rules.label_column, rules.patient_column) if name}
-
-    def known(row: Row) -> int:
-        keys = [*map(column_key, row.cells)] if len(row.cells) > 1 else []
-        kinds = sum(any(map(kind.fullmatch, keys)) for kind in (FILE, LABEL, PATIENT))
-        return kinds + len(given.intersection(keys))
-
+    known = partial(_known_columns, given=given)
     first = max(rows[:20], key=lambda row: (known(row), len(row.cells)), default=None)
     if first == Row(0, ["file"]):  # it is a list
         return first.cells, rows[1:]

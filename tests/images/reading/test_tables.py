@@ -25,3 +25,18 @@ def test_other_json_is_refused_with_its_place(text):
     with pytest.raises(DataError) as caught:
         tables._json_rows(Rules(), text, "dataset.json")
     assert caught.value.at == "dataset.json"
+
+
+@pytest.mark.parametrize(
+    ("text", "first"),
+    [
+        ("# file_name,label,patient_id\na.png,b,7", ["file_name", "label", "patient_id"]),
+        ("#,file_name,patient_id\n1,a.png,7", ["number", "file_name", "patient_id"]),
+        ("# title\n#file;patient_id;note\na.png;7;", ["file", "patient_id", "note"]),
+        ("# old.png,b\na.png,b", ["a.png", "b"]),
+        ("# -----\na.png,b", ["a.png", "b"]),
+        ("# file, label\nfile_name,patient_id\na.png,7", ["file_name", "patient_id"]),
+    ],
+)
+def test_a_header_may_begin_with_a_hash(text, first):
+    assert tables._table_rows(text, "labels.csv")[0].cells == first
