@@ -115,8 +115,8 @@ BEGIN = datetime(2031, 1, 1, 23, 59, 58, 500_000, tzinfo=UTC)
 
 def record(after_s, body):
     return Record(
-        schema="1.0", kind="", run="", node="", seq=0, wall=BEGIN + timedelta(seconds=after_s),
-        time_s=100 * after_s, clock=0, body=body,
+        schema="1.0", kind="run_started" * isinstance(body, RunStarted), run="", node="", seq=0,
+        wall=BEGIN + timedelta(seconds=after_s), time_s=100 * after_s, clock=0, body=body,
     )  # fmt: skip
 
 
