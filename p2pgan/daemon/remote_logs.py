@@ -22,9 +22,9 @@ from p2pgan.daemon.network.client import conversation
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.errors import P2PGanError, RecordError, RemoteProtocolError
 from p2pgan.files import entries_of, make_private
-from p2pgan.overlay.files import to_node_link
+from p2pgan.overlay.files import read, to_node_link
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.group_file import dials_out
+from p2pgan.overlay.group_file import dials_out, history_of
 from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, Message, ReadLog, Refuse
@@ -52,6 +52,13 @@ PLAIN_MAX: Final = 1_048_576
 
 MARK: Final = "copied-from.txt"
 """A file that marks a run directory as a copy and lists the addresses asked."""
+
+_ELSEWHERE: Final = "choose another directory with `--out`"
+
+_ANOTHER_LOG: Final = (
+    "the node's log is shorter than the earlier copy, or begins otherwise: it is of another "
+    "edition, has begun anew, or has lost its older parts"
+)
 
 
 Ask = Callable[[Message], Message]
@@ -90,6 +97,8 @@ class Mirror:
             {at: node for node in group.nodes if (at := group.address(node))} if group else {}
         )
         """Node ids by address, from the group file or the charter."""
+        self.is_whole = True
+        """Whether `copy` has got the log of every node that it knows of."""
         self._followed: set[_Source] = set()
         self._closing = threading.Event()
 
@@ -109,7 +118,10 @@ class Mirror:
             check_node_id(
                 run, at="the run name that the member sent; choose a directory with `--out`"
             )
-        self._run, self._directory = run, RunDirectory(out or Path("runs") / f"{run}-copy")
+        edition = history_of(self._group).number if self._group else 1
+        name = f"{run}-edition-{edition}-copy" if edition > 1 else f"{run}-copy"
+        self._run, self._directory = run, RunDirectory(out or Path("runs") / name)
+        self._check_edition(edition)
         self._check_ours()
         self._surround(charter)
         for address in self._named:
@@ -118,6 +130,7 @@ class Mirror:
             try:
                 self._read(source, is_followed=False)
             except P2PGanError as error:
+                self.is_whole = False
                 self._tell(f"warning: {error}")
         return self._directory
 
@@ -176,6 +189,14 @@ class Mirror:
         ways.sort(key=lambda at: (self._nodes[at] != own, at not in self._named))
         return _Source([*ways, *self._named, *self._nodes][0], node)
 
+    def _check_edition(self, edition: int) -> None:
+        """Raises a `RecordError` if the output folder is of another edition of the group."""
+        overlay = self._directory.overlay_json
+        held = history_of(read(overlay)).number if self._group and overlay.is_file() else edition
+        if held != edition:
+            message = f"cannot copy the logs of edition {edition} to those of edition {held}"
+            raise RecordError(message=message, at=str(self._directory), hint=_ELSEWHERE)
+
     def _check_ours(self) -> None:
         """Marks the output folder as a copy of remote logs.
 
@@ -187,7 +208,7 @@ class Mirror:
             raise RecordError(
                 message="cannot copy the logs into this folder: it already holds other files",
                 at=str(path),
-                hint="choose another directory with `--out`",
+                hint=_ELSEWHERE,
             )
         write_text_atomic(path / MARK, "".join(f"{address}\n" for address in self._named))
         with suppress(OSError):  # whoever owns the folder decides who may read it
@@ -229,11 +250,13 @@ class Mirror:
             if first.node != known:  # otherwise it could write into another node's log
                 raise _unlike(f"node `{known}` claims to be `{first.node}`", address)
             log = self._directory.node_events(first.node)
+            if first.data and not _begins_like(log, _unpacked(first, address)):
+                raise _unlike(_ANOTHER_LOG, address, _ELSEWHERE)
             while not self._closing.is_set():
                 begin = log.stat().st_size if log.exists() else 0
                 part = _part(say, begin, source)
                 if part.begin != begin:
-                    raise _unlike("the node's log is shorter than the earlier copy", address)
+                    raise _unlike(_ANOTHER_LOG, address, _ELSEWHERE)
                 if part.data:
                     _append(log, begin, _unpacked(part, address))
                 elif is_followed:
@@ -247,8 +270,20 @@ def _part(say: Ask, begin: int, source: _Source) -> LogPart:
     if isinstance(answer, LogPart):
         return answer
     reason = answer.text if isinstance(answer, Refuse) else f"`{type(answer).__name__}`"
-    who = f"`{source.behind}`" if source.behind else "the node"
-    raise _unlike(f"{who} did not send its log: {reason}", source.address)
+    if not source.behind:
+        raise _unlike(f"the node did not send its log: {reason}", source.address)
+    hint = (
+        "it only dials out, so its log passes through the node at this address, which can read it: "
+        "list both you and that node in its `daemon.readers`, or copy its `events.jsonl` by hand"
+    )
+    raise _unlike(f"`{source.behind}` did not send its log: {reason}", source.address, hint)
+
+
+def _begins_like(log: Path, head: bytes) -> bool:
+    """Returns whether any copy so far agrees with the `head` of a remote log."""
+    with suppress(OSError), log.open("rb") as file:
+        return head.startswith(file.read(len(head)))
+    return True
 
 
 def _unpacked(part: LogPart, address: str) -> bytes:
@@ -283,8 +318,8 @@ def _append(log: Path, begin: int, data: bytes) -> None:
         ) from None
 
 
-def _unlike(message: str, address: str) -> RemoteProtocolError:
-    return RemoteProtocolError(message=message, at=f"`{address}`")
+def _unlike(message: str, address: str, hint: str = "") -> RemoteProtocolError:
+    return RemoteProtocolError(message=message, at=f"`{address}`", hint=hint)
 
 
 EVERYBODY: Final = "*"

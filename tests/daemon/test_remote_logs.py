@@ -1,17 +1,22 @@
 """Lending a log, part by part."""
 
+import json
 import random
 import subprocess
 import sys
 import threading
 import zlib
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
+from p2pgan.cli.app import app
 from p2pgan.daemon import remote_logs as module
 from p2pgan.daemon.remote_logs import PLAIN_BYTES, READERS_MAX, LogServer, Mirror
 from p2pgan.errors import RecordError, RemoteProtocolError, TransportError
+from p2pgan.overlay.files import read
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, Member, ReadLog, Refuse
 
@@ -268,6 +273,41 @@ def test_a_log_that_began_anew_is_no_continuation(elsewhere, tmp_path):
     elsewhere.answers["tcp://a:1"] = elsewhere._lending(elsewhere.logs["tcp://a:1"])
     with pytest.raises(RemoteProtocolError, match="shorter"):
         copied(tmp_path / "copy")
+
+
+def test_a_longer_log_that_began_anew_is_no_continuation_either(elsewhere, tmp_path):
+    before = copied(tmp_path / "copy")["a"]
+    elsewhere.logs["tcp://a:1"].write_text("{}\n" * len(before))
+    elsewhere.answers["tcp://a:1"] = elsewhere._lending(elsewhere.logs["tcp://a:1"])
+    with pytest.raises(RemoteProtocolError, match="begins otherwise"):
+        copied(tmp_path / "copy")
+    assert (tmp_path / "copy/nodes/a/events.jsonl").read_text() == before
+
+
+def group_file(path, *earlier, b="tcp://b:1"):
+    graph = {"name": "g", "group_history": {"editions": earlier}} if earlier else {"name": "g"}
+    nodes = [{"id": "a", "address": "tcp://a:1"}, {"id": "b", "address": b}]
+    edges = [{"source": "a", "target": "b"}]
+    path.write_text(json.dumps({"graph": graph, "nodes": nodes, "edges": edges}))
+    return str(path)
+
+
+def test_a_copy_holds_one_edition(elsewhere, tmp_path):
+    fetch = ["logs", "fetch", "--out", str(tmp_path / "copy"), "--overlay"]
+    assert CliRunner().invoke(app, [*fetch, group_file(tmp_path / "1.json")]).exit_code == 0
+    later = Mirror([], None, print, read(Path(group_file(tmp_path / "2.json", "1-a-b"))))
+    with pytest.raises(RecordError, match="logs of edition 2 to those of edition 1"):
+        later.copy(tmp_path / "copy")
+
+
+def test_a_fetch_that_lacks_a_log_says_so_and_what_to_do(elsewhere, tmp_path):
+    own, refusal = elsewhere.answers["tcp://a:1"], Refuse(clock=0, node="b", code="log", text="no")
+    elsewhere.answers["tcp://a:1"] = lambda asked: refusal if asked.node else own(asked)
+    group = group_file(tmp_path / "group.json", b="tcp://b.dials-out.invalid:1")
+    fetch = ["logs", "fetch", "--out", str(tmp_path / "copy"), "--overlay", group]
+    result = CliRunner().invoke(app, fetch)
+    assert result.exit_code == 3
+    assert "list both you and that node" in " ".join(result.stderr.split())
 
 
 @pytest.mark.slow
