@@ -5,7 +5,8 @@ its images. A site makes it from its own records. It sends one at each change, b
 at intervals that grow with the group. Whoever gets one passes it on to the neighbors that its site
 does not reach itself, and hands all that it holds to a neighbor that returns.
 
-Accounts are only shown. They decide nothing, so a false one cannot harm the training or an outcome.
+Accounts are only shown. A false one can misstate the group's iterations in an outcome, but changes
+neither the training, nor the outcome's state, nor the exit status.
 """
 
 import math

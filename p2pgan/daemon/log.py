@@ -30,6 +30,7 @@ from p2pgan.record.writer import PATIENCE_S, RecordWriter
 from p2pgan.results.conclusion import conclude
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, left_text, names_text, time_left_s
+from p2pgan.types import COORDINATOR
 from p2pgan.views.terminal.live import Repeats, Teller
 
 OF_PROGRESS: Final = ("round_finished", "scores", "evaluated")
@@ -104,8 +105,8 @@ SUSPICIONS_BORNE: Final = 3
 """Number of false suspicions after which `ADVICE` is printed; one false death also suffices."""
 
 ADVICE: Final = (
-    "warning: `{}` was suspected of failure although still connected: the link is too slow for "
-    "`membership.preset=lan` (hint: start all nodes with `--set membership.preset=wan`)"
+    "warning: `{}` was suspected of failure although still connected: it stood still, or its link "
+    "is slow (hint: if this recurs, start all nodes with `--set membership.preset=wan`)"
 )
 
 _COST: Final = 4
@@ -196,7 +197,8 @@ class Log:
     def begin(self, launch: Launch, plan: LoadedPlan, resumption: Resumption | None) -> None:
         """Writes the records that open the log each time the node starts."""
         self._progress = NodeProgress(launch.config, time.monotonic)
-        if launch.config.membership.preset in ("auto", "lan"):
+        # A coordinator suspects by its own deadlines, which no preset changes.
+        if launch.config.membership.preset in ("auto", "lan") and launch.node != COORDINATOR:
             self._slow = SlowLinks()
         if resumption is None:
             is_anew = restores_checkpoint(launch, plan)

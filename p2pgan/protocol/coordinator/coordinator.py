@@ -17,7 +17,7 @@ from abc import abstractmethod
 from collections import Counter, deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -162,7 +162,7 @@ class CoordinatorMachine(Machine):
         self._is_gathered = False
         """Whether the wait for all workers is over."""
         self._alone = False
-        self._silent: set[str] = set()
+        self._silent: dict[str, Literal["suspect", "dead"]] = {}
         """Workers that have missed the last deadline, and have not answered since."""
         self._round_at_s = 0.0
         self._updates = 0
@@ -433,7 +433,7 @@ class CoordinatorMachine(Machine):
             if (end_s := self._asked_at_s + self._own_limit_s(worker)) > self._core.now:
                 ends_s.append(end_s)
             elif worker not in self._silent:
-                self._silent.add(worker)
+                self._silent[worker] = "suspect"
                 self._core.log(schema.PeerSuspected(peer=worker))
         self._is_overdue = not ends_s
         if ends_s:
@@ -460,7 +460,7 @@ class CoordinatorMachine(Machine):
                 ends_s.append(end_s)
                 continue
             debtor.forgive()
-            self._silent.add(worker)
+            self._silent[worker] = "dead"
             self._core.log(schema.PeerLost(peer=worker, reason="silent"))
             self._given_up(worker)
         if ends_s:
@@ -477,7 +477,7 @@ class CoordinatorMachine(Machine):
         key = (arrival.round, arrival.slot)
         debtor = self._debtors[arrival.peer]
         since_s = debtor.open.pop(key, None)
-        self._silent.discard(arrival.peer)
+        self._trust(arrival.peer)
         debtor.since_s, debtor.missed = self._core.now, 0
         if since_s is not None and self._tells_usual(key):
             self._deadline.observe(self._core.now - since_s)
@@ -511,18 +511,23 @@ class CoordinatorMachine(Machine):
     def _settle_debt(self, worker: str, key: Key) -> None:
         debtor = self._debtors[worker]
         if debtor.open.pop(key, None) is not None:
-            self._silent.discard(worker)
+            self._trust(worker)
         if debtor.owed == key:
             debtor.forgive()
+
+    def _trust(self, worker: str) -> None:
+        """Ends any doubt about a worker, in the log too."""
+        if state := self._silent.pop(worker, None):
+            self._core.log(schema.PeerRecovered(peer=worker, state=state))
 
     def _called(self, link: Link) -> None:
         """Stops waiting for a worker that has reconnected, since its pending answer is lost."""
         self._debtors[link.peer].forgive()
-        self._silent.discard(link.peer)
+        self._trust(link.peer)
 
     def _lost(self, peer: str) -> None:
         self._debtors[peer].forgive()
-        self._silent.discard(peer)
+        self._silent.pop(peer, None)
         self._register.lost(peer)
 
     # -- rounds ------------------------------------------------------------------------------------

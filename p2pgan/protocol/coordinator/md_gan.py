@@ -371,7 +371,7 @@ class MdGanCoordinator(CoordinatorMachine):
             return False
         if link.outward is Outward.DOWN:
             return True  # the worker reports again once we have reconnected
-        self._silent.discard(link.peer)
+        self._trust(link.peer)
         done = self._placement.told(link.peer, message.slot, message.order)
         if done is not None and (done.is_awaited or done.mover):
             self._moves_deadline.observe(self._core.now - done.since_s)

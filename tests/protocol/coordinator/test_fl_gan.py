@@ -86,6 +86,7 @@ def test_a_frozen_worker_costs_the_deadline_and_its_update_is_late(star_of):
     star.check_accounts()
     star.check_closed()
     assert star.now == 4.0, "it is asked again, and answers"
+    assert star.coordinator.kinds("peer_recovered") == [{"peer": "w1", "state": "suspect"}]
 
 
 def test_who_stays_silent_is_asked_no_more(star_of):
