@@ -43,22 +43,20 @@ ABOUT_ITSELF: Final = frozenset(
     {"node_started", "node_stopped", "node_degraded", "state_changed", "fault_injected"}
 )
 
+_CUT_OFF: Final = "got cut off, but kept running"
+
 
 class Narrator:
     """Reports each change in a node's status once, however many neighbors log it.
 
-    A neighbor cannot tell a dead peer from a broken link. So a node is reported as dead only if its
-    connection broke, a neighbor timed it out, and its own log has stopped.
+    A neighbor cannot tell a dead peer from a broken link. So a node is reported as dead only if
+    `Presence` knows that.
     """
 
     def __init__(self) -> None:
         self._presence = Presence()
         self._told: dict[str, set[str]] = {}
         """The reports shown about each node since it was last healthy."""
-        self._broken: set[str] = set()
-        """Doubted nodes that have lost a connection."""
-        self._silent: set[str] = set()
-        """Doubted nodes that a neighbor has timed out."""
         self._explained: set[str] = set()
         """Nodes whose silence has already been explained."""
         self._writes_on: set[str] = set()
@@ -75,10 +73,6 @@ class Narrator:
 
     def is_doubted(self, node: str) -> bool:
         return node in self._presence.doubts
-
-    def has_died(self, node: str) -> bool:
-        is_lost = node in self._broken and node in self._silent and node not in self._writes_on
-        return self._presence.state(node) == "dead" or (is_lost and node in self._presence.ends)
 
     def retell(self, record: Record) -> Record | None:
         """Returns the record, its restatement as a `StatusChange`, or `None` if it is redundant."""
@@ -102,7 +96,7 @@ class Narrator:
         predicate = text_of(record)
         match record.body:
             case schema.NodeStarted():
-                is_told = node in self._explained or "died" in self._told.get(node, ())
+                is_told = node in self._explained
                 if before is not None:
                     again = "restarted" if is_told or has_stopped else "died and restarted"
                     predicate = predicate.replace("started", again)
@@ -132,10 +126,8 @@ class Narrator:
             return None
         if status in ("suspect", "dead"):
             return self._doubted(record, peer)
-        if (reported := self._forget(peer)) and status not in ENDED:
-            is_wrong = "died" in reported
-            told = "answered again, alive after all" if is_wrong else "answered again"
-            return _turn(record, peer, told, "news")
+        if self._forget(peer) and status not in ENDED:
+            return _turn(record, peer, "answered again", "news")
         is_new = record.kind == "peer_joined" and peer not in self._met
         self._met.add(peer)
         if peer not in presence.ends and (is_new or status != before):
@@ -150,12 +142,9 @@ class Narrator:
         """
         reason = record.body.reason if isinstance(record.body, schema.PeerLost) else ""
         reported = self._told.setdefault(peer, set())
-        if reason == "disconnected":
-            self._broken.add(peer)
-            if peer not in self._silent:  # an old doubt must not hide a death
-                self._writes_on.discard(peer)
+        if reason == "disconnected" and _CUT_OFF not in reported:
+            self._writes_on.discard(peer)  # an old doubt must not hide a death
         if reason == "silent":
-            self._silent.add(peer)
             predicate = self._verdict(peer)
         elif not reported and (reason == "disconnected" or record.kind == "peer_suspected"):
             predicate = LOSSES.get(reason, "stopped answering")
@@ -167,17 +156,13 @@ class Narrator:
         return _turn(record, peer, predicate, weigh(record))
 
     def _verdict(self, node: str) -> str:
-        if self.has_died(node):
-            return "died"
         if node not in self._presence.ends:
             return "died or got cut off"
         if node not in self._writes_on:
             return "fell silent: dead, frozen or very slow"
-        return "got cut off, but kept running"
+        return _CUT_OFF
 
     def _forget(self, node: str) -> set[str]:
-        self._broken.discard(node)
-        self._silent.discard(node)
         self._writes_on.discard(node)
         return self._told.pop(node, set())
 

@@ -19,7 +19,6 @@ from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
 from p2pgan.views.algorithms import is_of_built_in_gan
 from p2pgan.views.site_names import ids_in
 from p2pgan.views.summary import NodeSummary, RunState
-from p2pgan.views.terminal.live import Narrator
 from p2pgan.views.terminal.sentences import REFUSALS, Weight, text_of, weight_of, words
 from p2pgan.views.terminal.tables import table
 from p2pgan.views.terminal.tail import check_nodes, fields_of
@@ -126,7 +125,7 @@ class _Teller:
 
     def __init__(self, node: str, tally: VectorTally) -> None:
         self._node = node
-        self._clock, self._narrator = RecordClock(), Narrator()
+        self._clock = RecordClock()
         self.chapters: list[Chapter] = []
         self._is_up = False
         self.tally = tally
@@ -137,7 +136,6 @@ class _Teller:
         is_own = record.node == self._node
         if not is_own and getattr(record.body, "peer", None) != self._node:
             return
-        self._narrator.retell(record)
         drop = self.tally.add_all([record]).get(0)
         if isinstance(record.body, schema.VectorDropped):
             if drop in (Drop.GIVEN_UP, Drop.REFUSED):
@@ -191,9 +189,7 @@ class _Teller:
             case schema.PeerRecovered():
                 self._event(record, "answered {} again", record.node)
             case schema.PeerLost(reason="silent"):
-                has_died = self._narrator.has_died(self._node)
-                template = "died, noticed by {}" if has_died else "declared dead by {}"
-                self._event(record, template, record.node)
+                self._event(record, "declared dead by {}", record.node)
             case schema.PeerLost() if record.body.reason != "left":
                 self._event(record, LOST.get(record.body.reason, "lost by {}"), record.node)
             case schema.PeerDegraded() if record.body.is_degraded:

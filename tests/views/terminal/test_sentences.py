@@ -258,12 +258,16 @@ BROKEN, SILENT, LEFT = (
 )
 DOUBT, BACK = PeerSuspected(peer="2"), PeerRecovered(peer="2", state="dead")
 CRASH, END = FaultInjected(fault="crash"), NodeStopped(reason="finished", iterations=9, rounds=1)
+UNHEARD = "fell silent: dead, frozen or very slow"
 
 
 @pytest.mark.parametrize(
     ("bodies", "told"),
     [
-        ([START, BROKEN, DOUBT, SILENT, START, BACK], "started|lost a connection|died|restarted"),
+        (
+            [START, BROKEN, DOUBT, SILENT, START, BACK],
+            f"started|lost a connection|{UNHEARD}|died and restarted",
+        ),
         (
             [START, BROKEN, ROUND, SILENT, BACK],
             "started|lost a connection|got cut off, but kept running|answered again",
@@ -272,10 +276,10 @@ CRASH, END = FaultInjected(fault="crash"), NodeStopped(reason="finished", iterat
             [START, DOUBT, SILENT],
             "started|stopped answering|fell silent: dead, frozen or very slow",
         ),
-        ([START, DOUBT, ROUND, BROKEN, SILENT], "started|stopped answering|died"),
+        ([START, DOUBT, ROUND, BROKEN, SILENT], f"started|stopped answering|{UNHEARD}"),
         (
             [START, BROKEN, SILENT, BACK],
-            "started|lost a connection|died|answered again, alive after all",
+            f"started|lost a connection|{UNHEARD}|answered again",
         ),
         ([BROKEN, SILENT], "lost a connection|died or got cut off"),
         ([START, START], "started|died and restarted"),
