@@ -15,6 +15,7 @@ from p2pgan.cli.log_details import Run, opened
 from p2pgan.cli.options import JsonOption, record_kinds
 from p2pgan.cli.runs import RunAndId, latest_run, run_argument
 from p2pgan.cli.terminal import RecordPrinter, print_json, print_text, say
+from p2pgan.text.escaping import printable
 
 
 def summary(
@@ -29,7 +30,7 @@ def summary(
     Example: p2pgan logs summary runs/demo
     """
     from p2pgan.protocol.vectors.gate import MEANINGS
-    from p2pgan.record.rundir import RunDirectory, earlier_runs, is_summed_up
+    from p2pgan.record.rundir import RunDirectory, earlier_runs, is_summed_up, waiting_in
     from p2pgan.views.summary import result_of, summarise
     from p2pgan.views.terminal.overview import summary_text
 
@@ -37,6 +38,8 @@ def summary(
     if as_json:
         print_json(summed.to_dict())
     else:
+        for note in waiting_in(run):
+            say(printable(f"this is the last run, and the next has not begun: {note}"))
         result = result_of(log) if is_summed_up(log) else None
         print_text(summary_text(summed, every_node=every_node, reasons=MEANINGS, result=result))
         if earlier_runs(RunDirectory(run)):

@@ -37,10 +37,14 @@ def runs(
 
     Example: p2pgan runs
     """
+    from p2pgan.record.rundir import waiting_in
+
     if folder is not None and not folder.is_dir():
         problem = "this is a file, not a folder" if folder.exists() else "no such folder"
         raise RecordError(message=f"cannot list runs: {problem}", at=str(folder))
     rows = [_row(run) for run in _by_age(folder)]
+    for note in (notes := waiting_in(folder or Path("runs"))):
+        say(printable(note))
     if as_json:
         print_json(rows)
     elif rows:
@@ -48,7 +52,7 @@ def runs(
         heads = ("run", "algorithm", "nodes", "iterations", title, "state", "written", "verdict")
         are_mixed = len({row.scorer for row in rows if row.fid is not None}) > 1
         print_columns([heads, *(_cells(row, names_scorer=are_mixed) for row in rows)])
-    else:
+    elif not notes:
         say(printable(f"no runs in {folder or 'runs'}; `p2pgan simulate` makes one"))
 
 
@@ -79,7 +83,7 @@ def _row(run: RunDirectory) -> _RunRow:
     written = datetime.fromtimestamp(int(_written_s(run)), UTC).astimezone()
     with suppress(P2PGanError, LookupError, TypeError, msgspec.ValidationError):
         if _has_only_logs(run):
-            facts = run.read_run_toml() | _logged_facts(run)
+            facts = _logged_facts(run, run.read_run_toml())
         elif run.summary.is_file():
             facts = run.read_summary()
             facts |= _outcome_facts(outcome_of(run) or outcome_in(facts))
@@ -101,7 +105,7 @@ def _has_only_logs(run: RunDirectory) -> bool:
     return not is_summed_up(run)
 
 
-def _logged_facts(run: RunDirectory) -> dict[str, Any]:
+def _logged_facts(run: RunDirectory, settings: dict[str, Any]) -> dict[str, Any]:
     """Returns the state, progress and score of daemons, as `logs summary` finds them."""
     from p2pgan.views.summary import RunState
 
@@ -110,8 +114,13 @@ def _logged_facts(run: RunDirectory) -> dict[str, Any]:
     verdict = summary.verdict
     outcome = None if verdict.standing == "running" else state.outcome()
     score = metrics_of(summary.scorer)["fid"].title.lower()
+    is_paused = {node.state for node in summary.nodes if node.source == "log"} == {"paused"}
+    standing = "paused" if is_paused else verdict.standing
     return {
-        **(_outcome_facts(outcome) if outcome else {"state": verdict.standing}),
+        **summary.settings,  # the `run.toml` of a fetched copy may have none
+        "nodes": len(summary.workers),
+        **settings,
+        **(_outcome_facts(outcome) if outcome else {"state": standing}),
         "iterations": summary.iterations,
         "verdict": verdict.title,
         "scorer": summary.scorer or None,

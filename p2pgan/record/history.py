@@ -30,7 +30,7 @@ from p2pgan.record.scores import (
     stand_apart,
 )
 from p2pgan.record.verdict import Ranked, RunStatus, RunVerdict, is_young, mean_course
-from p2pgan.text.wording import figure_text
+from p2pgan.text.wording import figure_text, names_text
 from p2pgan.types import COORDINATOR
 
 _SERIES_MAX: Final = 100
@@ -208,11 +208,14 @@ class RunHistory:
         return self.presence.gone
 
     def scores(self) -> dict[str, Scores]:
-        """Returns each node's latest scores, or its checkpoint's if others go on without it."""
+        """Returns each node's latest scores, or its checkpoint's if others go on without it.
+
+        A log that breaks off before the run's end does not have its node's latest scores.
+        """
         gone = self.gone
-        return self.latest.without(
-            () if gone == self.ends.keys() and not self.clock.is_virtual else gone
-        )
+        is_killed = gone == self.ends.keys() and not self.clock.is_virtual
+        latest = self.latest.without(() if is_killed else gone)
+        return {node: one for node, one in latest.items() if node not in self.presence.outrun}
 
     def counted(self) -> dict[str, Scores]:
         """Returns, by node id, the latest scores that count toward the run's mean score.
@@ -317,12 +320,15 @@ class RunHistory:
             trend, tone = "far", "warn"
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
+        if trend == "plateau" and initial and fids[-1] > initial * (1 - verdict.NOISE):
+            title = "About as good as at its start"
         is_noise = is_early and verdict.trend(course) == "worse"
         if (is_early and trend == "plateau") or (is_noise and trend == "worse"):
             trend, tone, title = "unknown", "", verdict.VERDICTS["unknown"][0]
         way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))
         main = shown_metrics(scorer_of(self.settings), self.task_metrics())["fid"]
         detail = f"{main.title} {way}" + (f" ± {figure_text(margin)}" if margin else "")
+        detail += f" at {names_text(last)}" if self.presence.accounts else ""
         has_floor = real_fid is not None and math.isfinite(real_fid)
         detail += f"; real images score {figure_text(real_fid)}" if has_floor else ""
         if self.has_stand_ins or (last and not any(one.samples for one in last.values())):
@@ -338,6 +344,8 @@ class RunHistory:
             shards, shown = self.shards()[1].values(), [] if is_noise else course
             has_attackers = bool(self.hostile)
             advice = verdict.remedy(shown, self.settings, shards, has_attackers, is_young=is_early)
+        if standing not in ("running", "finished") and verdict.asks_for_more(advice):
+            advice = ""  # the run has not made the training that it was given
         return RunVerdict(
             standing=standing,
             trend=trend,

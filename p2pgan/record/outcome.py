@@ -68,6 +68,7 @@ class NodeFacts:
 
     def __init__(self, absences: Absences, *, has_neighbors: bool) -> None:
         self.absences, self.is_alone = absences, has_neighbors
+        self.has_start = True
         self.stop: schema.NodeStopped | None = None
         self.came_after: set[str] = set()
         """The neighbors that had finished before its first start, or before it woke up."""
@@ -222,6 +223,10 @@ class Facts:
         if node in self.nodes:
             self.nodes[node].add(body)
 
+    def lack_start(self, node: str) -> None:
+        """Notes that a node's log lacks its first records, and so cannot tell whom it never met."""
+        self.nodes.setdefault(node, NodeFacts(Absences(()), has_neighbors=False)).has_start = False
+
     def _note_finished(self, node: str) -> None:
         for peer in self.nodes.keys() & self._neighbors.get(node, ()):
             if (stop := self.nodes[peer].stop) and stop.reason == "finished":
@@ -331,12 +336,8 @@ def _problems(
     finished = {*facts.finished}
     reported = [*facts.problems]
     for node, one in nodes.items():
-        own = (
-            problem
-            for problem in _problems_of_node(node, one, facts)
-            if not (problem.code == "absent" and {*problem.nodes} <= _sources(node, nodes))
-        )
-        found = one.stored.problems if one.stored else own
+        found = one.stored.problems if one.stored else [*_problems_of_node(node, one, facts)]
+        found = [p for p in found if p.code != "absent" or not _took_part(p.nodes, node, nodes)]
         if node in finished or not has_result:
             # Its neighbors may have finished while it was down.
             ahead = one.outlasted(finished)
@@ -388,6 +389,18 @@ def _told_by_others(
     return [Problem(code=code, nodes=[node]) for node, code in sorted(told) if node not in named]
 
 
+def _took_part(peers: Iterable[str], node: str, nodes: Mapping[str, NodeFacts]) -> bool:
+    """Returns whether the logs show that the `peers` which `node` never met were in the run.
+
+    Their networks have reached it all the same, or it is the one that was apart from the others.
+    """
+
+    def reach(name: str) -> int:
+        return len(nodes[name].heard | _sources(name, nodes)) if name in nodes else 0
+
+    return all(reach(peer) > reach(node) for peer in {*peers} - _sources(node, nodes))
+
+
 def _sources(node: str, nodes: Mapping[str, NodeFacts]) -> set[str]:
     """Returns the nodes whose networks have reached `node` by way of other nodes of this log."""
     found, waiting = set[str](), [peer for peer in nodes[node].heard if peer in nodes]
@@ -426,7 +439,7 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
     yield from _problems_of_shares(node, facts, run)
     if facts.confirmed and facts.confirmed.is_fetched:  # it was cut off, and not its neighbors
         yield from [Problem(code="absent", nodes=[node])] * facts.is_alone
-    else:
+    elif facts.has_start:
         yield from _problems_with_neighbors(node, facts, run)
     if (vote := facts.confirmed) and vote.is_unasked:
         text = f"`{node}` holds the result of all nodes, but was stopped before they confirmed it"

@@ -2,7 +2,8 @@
 
 A node's state comes from its own records, from a simulator, or from its accounts. Its peers can
 only say that it is out of reach, since a cut, a sleep and a death look alike to them. A node counts
-as dead once it has started anew, its process is known to be gone, or the run has ended without it.
+as dead once it has started anew, its process is known to be gone, or its peers have lost it and
+have ended the run without it. A log that lacks its start or its end proves nothing about that part.
 What later records reveal corrects the past.
 
 Times are seconds on the run's clock.
@@ -48,7 +49,7 @@ class _Presence:
     seen_s: float = 0.0
     """The time of its latest record."""
     missed_s: float = math.inf
-    """When a peer first lost it since that record."""
+    """When a peer first lost it since that record, unless one has met it again."""
     valid_s: float = math.inf
     """Until when its latest account holds."""
     heard: NodeState | None = None
@@ -72,7 +73,9 @@ class Presence:
         self.restarts, self.deaths = Counter[str](), Counter[str]()
         """How often each node was started again, and how often it had died before."""
         self.outrun: set[str] = set()
-        """The nodes that have ended in order, but whose logs here break off before that."""
+        """The nodes whose logs break off before the run's end, with no sign of a death."""
+        self.headless: set[str] = set()
+        """The nodes whose logs lack their first records."""
         self._nodes: defaultdict[str, _Presence] = defaultdict(_Presence)
         self._settled: dict[str, Change] = {}
         self._broken: set[tuple[str, str]] = set()
@@ -150,9 +153,11 @@ class Presence:
         one.seen_s, one.heard = self.now_s, None
         if one.own == "unknown" or node in self.accounts:  # the start of its log may be deleted
             self.presume(node, "up")
+            if node in self.headless:
+                self.ends.setdefault(node, "")
         if node in self.doubts or node not in self.logged:
             self.has_written(node)
-            if (COORDINATOR, node) not in self._broken:  # it logs no end of its wait for an answer
+            if (COORDINATOR, node) not in self._broken:  # stored logs may lack the end of its wait
                 self._trust(node, [COORDINATOR])
 
     def has_written(self, node: str) -> None:
@@ -216,6 +221,7 @@ class Presence:
                     self._broken.discard(way)
                 if (spans := self.lost.get(way)) and way not in self._broken:
                     spans[-1] = spans[-1][0], min(spans[-1][1], self.now_s)
+                    self._nodes[body.peer].missed_s = math.inf
                 if self._nodes[body.peer].own in ENDED:
                     self._hear(body.peer, "unknown")
                 self._trust(body.peer, [node])
@@ -279,7 +285,13 @@ class Presence:
     # -- the end of the log ------------------------------------------------------------------------
 
     def settle(
-        self, now_s: float, running: Mapping[str, bool], *, is_live: bool, is_over: bool
+        self,
+        now_s: float,
+        running: Mapping[str, bool],
+        *,
+        is_live: bool,
+        is_over: bool,
+        lagging: Collection[str] = (),
     ) -> None:
         """Judges the nodes whose records break off. Call it again whenever the facts change.
 
@@ -288,9 +300,11 @@ class Presence:
             running: whether a node's process runs, where that is known.
             is_live: whether records may still come.
             is_over: whether the nodes have ended the run.
+            lagging: the nodes that have sent more than their logs hold.
         """
         self.unsettle()
         self._running = {node for node in running if running[node]}
+        lost = self.gone.difference(lagging) if is_over else ()
         for node, one in self._nodes.items():
             if one.own in ENDED:
                 continue
@@ -302,9 +316,12 @@ class Presence:
             elif one.heard and not (is_live or node in running):
                 self._settled[node] = self.now_s, one.heard
                 self.outrun.add(node)
-            elif node in running or (is_over and node in self.ends and not one.faults):
+            elif node in running or (is_over and node in lost and not one.faults):
                 self._settled[node] = _death_s(one), "dead"
-            elif (is_over or not is_live) and not one.faults:
+            elif is_over and not one.faults:
+                self._settled[node] = one.seen_s, "unknown"
+                self.outrun.add(node)
+            elif not (is_live or one.faults):
                 self._settled[node] = self.now_s, "unknown"
 
     def settle_stuck(self, nodes: Iterable[str]) -> None:

@@ -202,10 +202,13 @@ def outcome_lines(outcome: RunOutcome) -> list[str]:
     elif outcome.iterations_asked:
         work = f"{outcome.iterations:,} of {_iterations_text(outcome.iterations_asked)}"
     everybody = count_text(len(outcome.sites) + len(outcome.missing), "site")
-    sites = f", without {names_text(outcome.missing)}" if outcome.missing else ""
-    lines = [f"outcome: {outcome.state}, after {work} at {everybody}{sites}"]
+    if outcome.missing:
+        everybody = f"{len(outcome.sites):,} of {everybody}, without {names_text(outcome.missing)}"
+    lines = [f"outcome: {outcome.state}, after {work} at {everybody}"]
     if outcome.fingerprint:
         holders = f", held by {names_text(outcome.confirmed)}" if outcome.confirmed else ""
+        if len(outcome.confirmed) == 1 and {*outcome.confirmed} < {*outcome.sites}:
+            holders += "; the other sites may hold other generators"
         lines.append(f"fingerprint: {printable(outcome.fingerprint)}{holders}")
     return lines
 

@@ -91,6 +91,8 @@ class RunDirectory:
             RecordError: if it has no `run.toml`.
         """
         if not (path / "run.toml").is_file():
+            if notes := waiting_in(path):
+                raise RecordError(message=f"no run has begun: {'; '.join(notes)}", at=str(path))
             is_packed = (path.is_file() and reader.is_archive(path)) or (
                 path / "run.toml.gz"
             ).is_file()

@@ -256,6 +256,11 @@ def remedy(
     )
 
 
+def asks_for_more(remedy: str) -> bool:
+    """Returns whether a `remedy` is a longer training."""
+    return "`--iterations`" in remedy or "`--minutes`" in remedy
+
+
 def _has_lately_gained(fids: Sequence[float]) -> bool:
     """Returns whether a line through the last third of at least two FIDs falls beyond noise.
 

@@ -313,6 +313,12 @@ def _too_large(refused: int) -> Finding:
     return Finding(kind="too_large", what=what, remedy=TOO_LARGE_REMEDY)
 
 
+def _headless(records: Sequence[Record], known: set[str]) -> list[str]:
+    """Returns the nodes not yet `known` whose first record here is not their first."""
+    firsts = {record.node: record.seq for record in reversed(records)}
+    return [node for node, seq in firsts.items() if seq and node and node not in known]
+
+
 class RunState:
     """What a run's log has told so far. Every view takes its figures from here.
 
@@ -387,6 +393,10 @@ class RunState:
         self.walls = walls[0], walls[-1]
         if not self.clock.has_begun:
             self._begin(records)
+        for node in _headless(records, self.tally.writers):
+            self.presence.headless.add(node)
+            if self._facts:
+                self._facts.lack_start(node)
         if self._facts:
             for record in records:
                 if record.kind not in _UNWEIGHED:
@@ -507,11 +517,21 @@ class RunState:
             scores=scores, consensus=consensus, trained=trained, scorer=scorer, metric=metric
         )
 
+    def partial(self) -> set[str]:
+        """Returns the nodes whose logs lack a part. What these do not hold may have happened."""
+        lagging = {node for node in self._lagging() if self.presence.state(node) != "dead"}
+        return self.presence.headless | self.presence.outrun | lagging
+
+    def _lagging(self) -> set[str]:
+        """Returns the nodes without a stop from which others have more vectors than they logged."""
+        going = {node for node, end in self.history.ends.items() if not end}
+        return going and going & {one.sender for one in self.tally.loose().unsent}
+
     def evidence(self) -> Evidence:
         """Returns the measured times of the nodes and links."""
         outages = (one for one in self.troubles.outages if one.fault not in ("attack", "speed"))
         faulted = {node for one in outages if one.fault != "full_disk" for node in one.nodes}
-        return Evidence(self.log, self.timings, self.history, self.tally, faulted)
+        return Evidence(self.log, self.timings, self.history, self.tally, faulted, self.partial())
 
     def diagnosis(self) -> Diagnosis:
         """Returns what holds the run back."""
@@ -539,8 +559,10 @@ class RunState:
             running = {} if running[""] else dict.fromkeys(self.history.ends, False)
         at_s = self.clock.at_s(now_s) if may_grow else 0.0
         self.presence.settle(at_s, running, is_live=may_grow, is_over=False)
-        if self.history.standing(is_live=may_grow) in ("finished", "stopped"):
-            self.presence.settle(at_s, running, is_live=may_grow, is_over=True)
+        standing = self.history.standing(is_live=may_grow)
+        if standing in ("finished", "stopped") or (standing == "silent" and is_summed_up(self.log)):
+            lagging = self._lagging()
+            self.presence.settle(at_s, running, is_live=may_grow, is_over=True, lagging=lagging)
         elif busy and not (self.clock.is_virtual or self.history.is_ending):
             self.presence.settle_stuck([*self._overdue(busy, at_s)])
         return may_grow
@@ -696,30 +718,35 @@ class RunState:
 
     def _warnings(self, nodes: list[NodeSummary], loose: OpenVectors) -> Iterator[Finding]:
         """Yields a finding for each kind of problem that the log shows, the most serious first."""
-        history = self.history
-        yield from self._warnings_of_vectors(loose)
+        history, partial = self.history, self.partial()
+        whole = [node for node in nodes if node.node not in partial]
+        if partial:
+            yield warning("outrun", "only a part of their logs is here", partial)
+        else:
+            yield from self._warnings_of_vectors(loose)
+        for (kind, reason), times in self.tally.refused.items():
+            what = f"{kind} refused {count_text(times, 'time')}: {printable(reason)}"
+            yield warning("refused_messages", what)
         yield from self.troubles.warnings()
         if diverged := history.diverged - history.hostile:
             yield warning("diverged", "nodes that diverged (no finite score)", diverged)
-        scored = history.curve.last().keys() - history.gone
+        scored = history.curve.last().keys() - history.gone - partial
         if unscored := scored - history.counted().keys():
             yield warning("unscored", "not scored since a restart, so not in the mean", unscored)
         if self._too_large:
             yield _too_large(self._too_large)
         if any(node.traffic.sent for node in nodes if node.source == "log"):
             # MD-GAN's coordinator gets feedback, which is no vector; dead nodes get nothing.
-            writers = self.tally.writers - {COORDINATOR}
-            living = [
-                n.traffic for n in nodes if n.node in writers - history.gone - self.presence.outrun
-            ]
+            writers = self.tally.writers - {COORDINATOR} - history.gone
+            living = [node.traffic for node in whole if node.node in writers]
             if deaf := [one.node for one in living if not one.received]:
                 yield warning("deaf", "nodes that received no vectors", deaf)
             if mute := [one.node for one in living if one.received and not one.sent]:
                 yield warning("mute", "nodes that sent no vectors", mute)
-        yield from self._warnings_of_the_last_step(nodes)
+        yield from self._warnings_of_the_last_step(whole)
 
     def _warnings_of_vectors(self, loose: OpenVectors) -> Iterator[Finding]:
-        """Yields the transfers that were refused, or that are not fully logged."""
+        """Yields the transfers that are not fully logged."""
         for kind, vectors, what in (
             ("unaccounted", loose.unaccounted, "no outcome was logged, although no node died"),
             ("unlogged_send", loose.unsent, "missing from the sender's log"),
@@ -736,17 +763,20 @@ class RunState:
             names = names_text({one.receiver for one in loose.elsewhere})
             count = count_text(len(loose.elsewhere), "vector")
             yield warning("elsewhere", f"sent to nodes whose logs are missing: {count} to {names}")
-        for (kind, reason), times in self.tally.refused.items():
-            what = f"{kind} refused {count_text(times, 'time')}: {printable(reason)}"
-            yield warning("refused_messages", what)
 
     def _warnings_of_the_last_step(self, nodes: list[NodeSummary]) -> Iterator[Finding]:
         """Yields the nodes that missed the last step, took it alone, or ended it differently."""
-        after = {node: one for node, one in self.history.latest.current.items() if one.after}
-        due = [n.node for n in nodes if n.is_scored and n.node not in self.presence.outrun]
-        if absent := [node for node in due if after and node not in after]:
+        scores = self.history.latest.current
+        # A last step that further training has followed is that of a shorter run.
+        after = {
+            n.node: one
+            for n in nodes
+            if (one := scores.get(n.node)) and one.after and one.iterations >= n.iterations
+        }
+        ended = [n for n in nodes if n.is_scored and n.stopped]
+        if absent := [n.node for n in ended if after and n.node not in after]:
             yield warning("missed_last_step", "did not take the last step", absent)
-        if alone := [n.node for n in nodes if n.node in after and after[n.node].round <= n.rounds]:
+        if alone := [n.node for n in ended if n.node in after and after[n.node].round <= n.rounds]:
             yield warning("alone_in_last_step", "found nobody to take the last step with", alone)
         if len(holders := Counter(self._origins.values())) > 1:
             counts = ", ".join(f"{n} with the pair of `{one}`" for one, n in holders.most_common())

@@ -201,8 +201,6 @@ class Troubles:
             yield warning("died", "died and did not come back", gone)
         if silent := self._history.gone - {*gone}:
             yield warning("silent", "out of reach, and without a record since", silent)
-        if outrun := self._history.presence.outrun:
-            yield warning("outrun", "only a part of their logs is here", outrun)
         if back := {one.node: one.deaths for one in nodes if one.deaths and not one.is_gone}:
             times = f", up to {often} times" if (often := max(back.values())) > 1 else ""
             yield warning("restarted", f"died and was started again{times}", back)

@@ -40,7 +40,7 @@ OUTCOME = RunOutcome(
 )
 def test_they_set_the_training_against_what_was_asked_for(length, work):
     assert outcome_lines(replace(OUTCOME, confirmed=[], **length)) == [
-        f"outcome: finished, after {work} at 3 sites, without `1`",
+        f"outcome: finished, after {work} at 2 of 3 sites, without `1`",
         "fingerprint: ab12",
     ]
 

@@ -113,7 +113,7 @@ def test_one_log_calls_slow_what_all_logs_do(tmp_path, edges, factor):
 
 def test_the_slow_nodes_own_log_claims_no_more_than_it_knows(troubled, tmp_path):
     summary = summarise(as_daemons(rows_of(troubled), tmp_path, {"a": 0}))
-    assert summary.diagnosis.note.startswith("node `a` hardly waited")
+    assert summary.diagnosis.note == "there is no log of `b` and `d` here, which could tell more"
     assert "(2 without a log)" in summary_text(summary)
     assert summary_text(summary).splitlines()[-1].startswith("a ")
 

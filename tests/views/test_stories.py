@@ -202,6 +202,66 @@ def test_a_copy_that_lacks_the_end_of_a_log_shows_no_death_after_the_vote(site, 
         ]
 
 
+def rounds_from(first, last):
+    return [replace(ROUND, round=n, iterations=20 * n, train_s=1) for n in range(first, last + 1)]
+
+
+def test_a_copy_that_lacks_the_end_of_a_log_shows_no_death_without_a_vote_either(site):
+    run = site(*rounds_from(2, 90), END)
+    write_log(run, "b", [START, ROUND, schema.Scores(round=1, iterations=20, fid=99, samples=9)])
+    for log in run.event_files():
+        os.utime(log, (0, 0))
+    summary = summarise(run)
+    assert (summary.nodes[1].ending, summary.outcome.missing) == ("unknown", [])
+    assert [one.kind for one in summary.advice if "b" in one.nodes] == ["outrun"]
+    assert summary.verdict.fid is None
+
+
+def test_a_site_that_has_lost_its_disk_was_absent_only_since_it_was_lost(site):
+    lost, met = schema.PeerLost(peer="b", reason="disconnected"), schema.PeerJoined(peer="b")
+    anew = replace(account("b", 0), states=[(0, "up")])
+    run = site(*ACCOUNTS, *rounds_from(2, 9), lost, *rounds_from(10, 19), anew, met, ROUND)
+    (absence,) = (one for one in summarise(run).advice if one.kind == "absent_node")
+    assert "`b` was out of reach from 19.0 s to 30.0 s" in absence.what
+
+
+def test_a_site_says_that_the_others_ran_before_its_log_began(site):
+    run = site(replace(account("b"), states=[(39, "up")]))
+    assert "other sites had run for 30.0 s when" in summarise(run).diagnosis.note
+
+
+def test_a_pause_of_all_nodes_is_no_absence_and_a_shorter_runs_last_step_no_fault(tmp_path):
+    run = RunDirectory.create(tmp_path / "run", name="run")
+    run.run_toml.write_text("nodes = 2")
+    stepped = schema.Scores(round=2, iterations=20, fid=9, samples=9, after="average")
+    paused, going = (schema.StateChanged(state=state) for state in ("paused", "up"))
+    until_pause = [START, ROUND, stepped, END, START, *rounds_from(2, 9), paused]
+    for node in "ab":
+        write_log(run, node, until_pause)
+    assert summarise(run).warnings == []
+    assert " paused " in CliRunner().invoke(app, ["runs", str(tmp_path)]).stdout
+    for node in "ab":
+        run.node_events(node).unlink()
+        write_log(run, node, [*until_pause, *[paused] * 20, going, *rounds_from(10, 19)])
+    assert summarise(run).diagnosis.findings == []
+
+
+@pytest.mark.parametrize(("reason", "is_advised"), [("finished", True), ("failed", False)])
+def test_only_a_run_that_has_made_its_training_is_advised_more(site, reason, is_advised):
+    scores = [schema.Scores(round=n, iterations=20 * n, fid=900 / n, samples=9) for n in (1, 2, 3)]
+    begun = schema.RunStarted(config={}, versions={}, real_fid=5)
+    verdict = summarise(site(begun, *scores, replace(END, reason=reason))).verdict
+    assert ("train longer" in verdict.remedy) == is_advised
+
+
+def test_a_generator_that_ends_as_it_began_has_not_learned(site):
+    told = {"samples": 9, "initial_fid": 10}
+    fids = enumerate([50, 15, 11, 10.5], 1)
+    scores = [schema.Scores(round=n, iterations=200 * n, fid=fid, **told) for n, fid in fids]
+    run = site(schema.RunStarted(config={}, versions={}, real_fid=7), *scores, END)
+    assert "About as good as at its start, by the scores of `a`" in summary_text(summarise(run))
+
+
 def test_one_log_gives_no_mixing_of_the_group(site):
     run = site(END)
     with pytest.raises(RecordError, match="without the logs of `b` and `c`"):
@@ -250,6 +310,9 @@ def test_a_second_edition_has_its_number_and_a_way_to_the_first(site):
 def test_a_site_that_waits_for_the_others_says_so(tmp_path):
     note_waiting(tmp_path, "`a` waits for `b`")
     assert Overview(Catalog([tmp_path])).everything()["waiting"] == ["`a` waits for `b`"]
+    assert "`a` waits for `b`" in CliRunner().invoke(app, ["runs", str(tmp_path)]).stderr
+    with pytest.raises(RecordError, match="no run has begun: `a` waits for `b`"):
+        RunDirectory.open(tmp_path)
 
 
 def test_an_open_dashboard_takes_the_outcome_of_a_summary_that_comes_late(site):
@@ -331,6 +394,15 @@ def test_a_sleep_is_no_training_and_no_fault_of_a_link(played):
     assert [site.iteration_s for site in diagnosis.sites] == pytest.approx([1] * 3, rel=0.05)
     assert diagnosis.sites[1].training_s == pytest.approx(400, abs=25)
     assert [(one.kind, one.nodes) for one in diagnosis.findings] == [("absent_node", ["1"])]
+
+
+@pytest.mark.slow
+def test_a_node_that_meets_nobody_is_the_only_one_that_is_missing(tmp_path):
+    command = f"simulate --clock virtual --no-pictures -n 3 {SLOWLY} --final none --out {tmp_path}"
+    settings = "virtual.train=none", "exchange.draw=permutation", "virtual.scenario=['0 split 2']"
+    CliRunner().invoke(app, [*command.split(), *(f"--set={one}" for one in settings)])
+    outcome = summarise(RunDirectory(tmp_path)).outcome
+    assert (outcome.state, outcome.missing) == ("incomplete", ["2"])
 
 
 @pytest.mark.slow

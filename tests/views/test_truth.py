@@ -21,8 +21,11 @@ MENDED = (23, 146, 395, 422, 499, 740, 765, 898, 961)
 while; a worker's rounds that are cut short; nodes that have finished before a paused, late or
 sleeping neighbor; and one that a late node never reaches."""
 
+CUT = (101, 127, 130, 132, 146, 153, 170, 173)
+"""A log without its head or tail hides a pause, a sleep, a crash, a late start or an end."""
 
-@pytest.mark.parametrize("seed", [*range(int(os.environ.get("VIEW_SEEDS", "9"))), *MENDED])
+
+@pytest.mark.parametrize("seed", [*range(int(os.environ.get("VIEW_SEEDS", "9"))), *MENDED, *CUT])
 def test_no_view_of_a_run_with_faults_says_a_false_word(seed, tmp_path):
     assert views.mistakes(seed, tmp_path) == []
 
@@ -71,13 +74,20 @@ def test_later_records_correct_the_past():
         ({}, True, False, "up"),
         ({}, False, False, "unknown"),
         ({"x": False}, True, False, "dead"),
-        ({}, False, True, "dead"),
+        ({}, False, True, "unknown"),
         ({"x": True}, True, True, "up"),
     ],
 )
 def test_a_log_that_breaks_off_is_no_death_by_itself(running, is_live, is_over, state):
     presence = followed(("x", START))
     presence.settle(0.0, running, is_live=is_live, is_over=is_over)
+    assert presence.state("x") == state
+
+
+@pytest.mark.parametrize(("later", "state"), [([], "dead"), ([("a", JOINED)], "unknown")])
+def test_a_run_has_ended_without_a_node_only_if_nobody_has_met_it_again(later, state):
+    presence = followed(("x", START), ("a", LOST), *later)
+    presence.settle(0.0, {}, is_live=False, is_over=True)
     assert presence.state("x") == state
 
 

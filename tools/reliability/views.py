@@ -5,10 +5,11 @@
 Each seed gives a run in virtual time, with a random algorithm, overlay and faults. The truth comes
 from the simulator's own state, and never from the log. The log is read as it is, without the
 simulator's notes (as daemons would write it), and from one node alone: at random moments, and at
-the end.
+the end. It is also read without the head or the tail of one node's records.
 """
 
 import argparse
+import itertools
 import math
 import os
 import random
@@ -17,6 +18,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+
+import msgspec
 
 from p2pgan.config.toml import config_from
 from p2pgan.dashboard.cards.glance import glance
@@ -45,6 +48,8 @@ ALGORITHMS = (
 )
 OF_NODES = ("crash", "freeze", "absence", "pause", "late", "full_disk")
 OF_LINKS = ("partition", "cut")
+NEVER_NEW = ("restarted", "alone", "deaf", "mute", "unaccounted", "unbalanced")
+"""The advice that a part of a log may give only if the whole log gives it too."""
 PERIOD, ROUNDS, RUN_S = 2, 12, 120.0
 NOTICE_S = 30.0
 """How long a loss may take to be noticed, or a connection to return."""
@@ -302,12 +307,55 @@ def false_views(directory: RunDirectory, truth: Truth) -> Iterator[str]:
                 yield f"at {moment.at_s:.0f} s, the page has another count of vectors"
 
 
+def renumbered(records: list[Record]) -> list[Record]:
+    """Returns records as a log without gaps would number them."""
+    numbers = defaultdict(itertools.count)
+    return [msgspec.structs.replace(one, seq=next(numbers[one.node])) for one in records]
+
+
+def cut_off(records: list[Record], node: str, rng: random.Random) -> tuple[str, list[Record]]:
+    """Takes the head or the tail off a node's records, and says which."""
+    own = [record for record in records if record.node == node]
+    place, end = rng.randrange(1, max(2, len(own))), rng.choice(["head", "tail"])
+    kept = range(place, len(own)) if end == "head" else range(place)
+    rest = [record for record in records if record.node != node or record.seq in kept]
+    return f"the {end} of `{node}` cut at {place} of {len(own)}", rest
+
+
+def state_after(directory: RunDirectory, records: list[Record]) -> RunState:
+    state = RunState(directory)
+    state.add(records)
+    state.settle(math.inf)
+    return state
+
+
+def false_of_parts(whole: RunState, part: RunState, truth: Truth) -> Iterator[str]:
+    """Checks that the lack of some records adds no death, absence or fault to the summary."""
+    before, after = (state.summary(state.outcome()) for state in (whole, part))
+    is_sound = not {one.kind for one in truth.outages} - {"full_disk"}
+    # Without the end of its log, a node that a peer has lost for good looks like a dead one.
+    lost = {node for (_, node), spans in whole.presence.lost.items() if spans[-1][1] == math.inf}
+    for finding in after.diagnosis.findings:
+        if not lost.intersection(finding.nodes):
+            yield from false_advice(finding, truth)
+    known = {one.kind for one in before.advice} | {"outrun", "verdict"}
+    for one in after.advice:
+        if one.kind not in known and (is_sound or one.kind in NEVER_NEW):
+            yield f"only the lack of records says: {one.what}"
+    for node in after.nodes:
+        if node.state == "dead" and node.node not in lost and not truth.hit(node.node, "crash"):
+            yield f"`{node.node}` is called dead"
+    if not truth.outages and after.outcome and (after.outcome.missing or after.outcome.status):
+        yield f"nothing has happened, but the outcome is {after.outcome}"
+
+
 def mistakes(seed: int, folder: Path) -> list[str]:
     """Returns every false word about the run of a seed."""
     directory, truth = play(seed, folder)
     records = [*skimmed(directory)]
-    plain = [record for record in records if record.kind != "fault_injected"]
-    one = random.Random(seed).choice(sorted({record.node for record in plain} - {""}))
+    plain = renumbered([record for record in records if record.kind != "fault_injected"])
+    rng, nodes = random.Random(seed), sorted({record.node for record in plain} - {""})
+    one = rng.choice(nodes)
     readings: dict[str, list[Record]] = {
         "all logs": records,
         "no notes": plain,
@@ -329,6 +377,11 @@ def mistakes(seed: int, folder: Path) -> list[str]:
         for finding in state.diagnosis().findings:
             texts += false_advice(finding, truth)
         found += [f"{name}: {text}" for text in texts]
+    whole = state_after(directory, plain)
+    for node in nodes:
+        name, part = cut_off(plain, node, rng)
+        told = state_after(directory, part)
+        found += [f"{name}: {text}" for text in false_of_parts(whole, told, truth)]
     faults = [f"{o.kind} {sorted(o.nodes)} {o.from_s:.0f}-{o.to_s:.0f}" for o in truth.outages]
     return [f"{ALGORITHMS[seed % len(ALGORITHMS)]} with {faults}", *found] if found else []
 

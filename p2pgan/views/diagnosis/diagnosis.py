@@ -15,7 +15,7 @@ from p2pgan.record.history import figure_in
 from p2pgan.record.scores import summary_lacks_tests
 from p2pgan.record.verdict import FOR_UNEVEN, minds_skew
 from p2pgan.text.escaping import printable
-from p2pgan.text.wording import count_text, names_text
+from p2pgan.text.wording import count_text, duration_text, names_text
 from p2pgan.types import COORDINATOR
 from p2pgan.views.diagnosis.evidence import Evidence, Pair
 from p2pgan.views.diagnosis.findings import (
@@ -29,11 +29,14 @@ from p2pgan.views.diagnosis.findings import (
     percent_text,
 )
 from p2pgan.views.diagnosis.links import LOST, UNTRIED, link_findings, measured_links
-from p2pgan.views.diagnosis.nodes import absent_s, node_findings, unwaiting
+from p2pgan.views.diagnosis.nodes import absent_s, node_findings
 from p2pgan.views.diagnosis.timings import LoggedPeer
 
 _EVEN = 1.1
 """Lockstep has no times, so it gets a table only if a share is this many times an even one."""
+
+_TOGETHER_S: Final = 10.0
+"""Sites that begin together do so within this time."""
 
 
 def diagnose(run: Evidence) -> Diagnosis:
@@ -44,17 +47,17 @@ def diagnose(run: Evidence) -> Diagnosis:
     findings += [*split_findings(run, findings)]
     findings.sort(key=lambda finding: -finding.severity)
     findings += discard_findings(run)
-    notes = []
-    if last := unwaiting(run):
-        notes.append(f"{nodes_text(last)} hardly waited for partners, and so may set their pace")
-    elif not findings and run.round_s and not run.is_lockstep:
-        notes.append(f"nothing {'in this log ' if run.unlogged else ''}holds the run back")
-    if run.unlogged:
-        names = names_text(run.unlogged, NAMED_MAX)
-        notes.append(f"there is no log of {names} here, which could tell more")
-    return Diagnosis(
-        findings=findings, sites=[*_sites(run)], note="; ".join(notes), unlogged=run.unlogged
-    )
+    note = "; ".join(_unknowns(run))
+    return Diagnosis(findings=findings, sites=[*_sites(run)], note=note, unlogged=run.unlogged)
+
+
+def _unknowns(run: Evidence) -> Iterator[str]:
+    """Yields what the logs at hand do not cover."""
+    if absent := [name for name in run.unlogged if name not in run.partial]:
+        yield f"there is no log of {names_text(absent, NAMED_MAX)} here, which could tell more"
+    starts_s = (at_s for site in run.presence.accounts for at_s, _ in run.rests(site, "up"))
+    if (before_s := -min(starts_s, default=0.0)) > _TOGETHER_S:
+        yield f"other sites had run for {duration_text(before_s)} when this log began"
 
 
 def _sites(run: Evidence) -> Iterator[SiteTime]:
@@ -149,7 +152,7 @@ def shares(run: Evidence) -> dict[str, float]:
     """
     amounts: dict[str, float] = {}
     is_whole = all(absent_s(run, name) >= run.duration_s for name in run.unlogged)
-    if is_whole and not run.presence.outrun:
+    if is_whole and not run.partial:
         kept_N: npt.NDArray[np.floating] = np.array([*_last_weights(run).values()])
         rounds = max([1, *(node.round for node in run.nodes.values())])
 
@@ -216,7 +219,7 @@ def split_findings(run: Evidence, causes: Sequence[Finding]) -> Iterator[Finding
             remedy=remedy,
             severity=min((cause.severity for cause in causes), default=1) if lacking else 1.0,
         )
-    elif not (causes or run.unlogged):
+    elif not (causes or run.unlogged or run.partial):
         yield from _bottleneck(run)
 
 

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterable
-from functools import cached_property
+from functools import cached_property, reduce
 from statistics import median_low
 from typing import Final
 
@@ -11,19 +11,10 @@ from p2pgan.files import natural
 from p2pgan.record.history import RunHistory, figure_in
 from p2pgan.record.presence import Span
 from p2pgan.record.rundir import Log
-from p2pgan.record.schema import STATES_TOLD, Account, NodeState
+from p2pgan.record.schema import NodeState
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import StoredOverlay, has_partial_views, stored_overlay, traits_of
-from p2pgan.views.diagnosis.timings import (
-    STALL_ROUNDS,
-    STALL_S,
-    LoggedPeer,
-    Timings,
-    common,
-    length_s,
-    united,
-    without,
-)
+from p2pgan.views.diagnosis.timings import LoggedPeer, Timings, common, length_s, without
 from p2pgan.views.site_names import ids_in
 from p2pgan.views.vectors.exchanges import VectorTally
 
@@ -45,14 +36,22 @@ class Evidence:
     """Who should have taken part in a run, and when each node did."""
 
     def __init__(
-        self, log: Log, timings: Timings, history: RunHistory, tally: VectorTally, faulted: set[str]
+        self,
+        log: Log,
+        timings: Timings,
+        history: RunHistory,
+        tally: VectorTally,
+        faulted: set[str],
+        partial: set[str],
     ) -> None:
         self._log, self.history, self.tally, self.gone = log, history, tally, history.gone
         self.is_virtual, self.is_lockstep = history.clock.is_virtual, history.clock.is_lockstep
         self.presence, self.faulted = history.presence, faulted
         """`faulted` has the nodes that a simulator has stopped or cut off."""
-        self.nodes = {name: node for name, node in timings.nodes.items() if name}
-        """The nodes whose own logs are there."""
+        self.partial = partial
+        logged = {name: node for name, node in timings.nodes.items() if name}
+        self.nodes = {name: logged[name] for name in logged if name not in partial} or logged
+        """The nodes whose own logs are there. Parts of logs count only if none is whole."""
         self.trainers = {name: node for name, node in self.nodes.items() if name != COORDINATOR}
         self._is_connected = timings.is_connected
         self.has_coordinator = traits_of(history.settings.get("algorithm")).has_coordinator
@@ -84,7 +83,9 @@ class Evidence:
 
     def lost(self, node: str, peer: str) -> list[Span]:
         """Returns when `node` had lost `peer`, by its log or its account."""
-        return self.aligned(node, self.presence.lost.get((node, peer), ()))
+        spans = self.presence.lost.get((node, peer), ())
+        is_left_out = node in self.partial and node not in self.nodes
+        return [] if is_left_out else self.aligned(node, spans)
 
     def rests(self, node: str, *states: NodeState) -> list[Span]:
         """Returns when a node was in these states, by default when it was paused or asleep."""
@@ -156,14 +157,16 @@ class Evidence:
 
     @cached_property
     def training(self) -> list[Span]:
-        """When any node trained. The pause before a resume of the whole run is not part of it."""
-        return united(
+        """When any node trained, which none did before a resume or in a pause of the whole run."""
+        spans = (
             span
             for name, node in self.nodes.items()
             for span in without(
                 self.aligned(name, common(node.lives, [node.training])), self._pauses(name)
             )
         )
+        rests = [self.rests(name, "paused") for name in self.neighbors]
+        return without(spans, reduce(common, rests) if rests else ())
 
     def _pauses(self, name: str) -> list[Span]:
         return self.aligned(name, self.nodes[name].pauses)
@@ -185,9 +188,9 @@ class Evidence:
         """Returns when `node` had no connection to `peer`, although it should have had one."""
         contact = self.contact(node, peer)
         is_due = contact.route or pair_of(node, peer) in self.planned
-        # A log whose first part is deleted lacks the handshakes.
+        has_start = node in self.nodes and node not in self.presence.headless
         is_known = contact.joins or (contact.heard_s is None and node in self.history.ends)
-        before = [(-math.inf, contact.joined_s)] if is_due and is_known else []
+        before = [(-math.inf, contact.joined_s)] if is_due and has_start and is_known else []
         ends_together = self.is_paired or self.has_coordinator
         again = contact.awaited if pair_of(node, peer) in self.planned else []
         left = [*contact.departures, (contact.left_s, math.inf)]
@@ -202,41 +205,40 @@ class Evidence:
             for name in self.nodes
         }
         for name in self.unlogged:
-            if account := self.presence.accounts.get(name):
-                away[name] = self._away_by(account)
-                continue
             witnesses = [one for one in self.neighbors[name] if one in self.nodes]
+            if COORDINATOR in witnesses:  # workers meet each other too seldom to tell
+                witnesses = [COORDINATOR]
             watched, seen = [], []
             for witness in witnesses:
                 lives = self.aligned(witness, self.nodes[witness].lives)
                 watched += lives
                 seen += without(lives, self.out_of_reach(witness, name))
             away[name] = without(watched, seen)
+            if name in self.presence.accounts:
+                away[name] = self._away_by_account(name, away[name])
         return {name: common(away.get(name, ()), self.training) for name in self.neighbors}
 
     def is_away_at_end(self, name: str) -> bool:
         return any(to_s >= self.training[-1][1] for _, to_s in self.away[name][-1:])
 
-    def _away_by(self, account: Account) -> list[Span]:
-        """Returns when a site was away by its own account, or out of reach since."""
-        name, changes = account.site, self.presence.changes(account.site)
+    def _away_by_account(self, name: str, unreached: list[Span]) -> list[Span]:
+        """Returns when a site was away by its account, or `unreached` before it and since.
+
+        An account holds only the latest changes, and none from before the loss of a disk.
+        """
         away = self.rests(name, "paused", "asleep", "dead", "stopped", "waiting")
+        untold = [(-math.inf, from_s) for from_s, _ in self.presence.changes(name)[:1]]
         lost = [span for peer in self.nodes for span in self.lost(peer, name)[-1:]]
-        late = [(-math.inf, from_s) for from_s, _ in changes[:1] if len(changes) < STATES_TOLD]
-        return [*away, *late, *(span for span in lost if span[1] == math.inf)]
+        return [*away, *common(unreached, untold), *(span for span in lost if span[1] == math.inf)]
 
     def _not_running(self, name: str) -> list[Span]:
         node, end = self.nodes[name], self.history.ends.get(name)
-        if end is None or name in self.presence.outrun:  # its log lacks its start or its end
+        if end is None or name in self.partial:
             return []
         due = figure_in(self.history.settings, "iterations")
         is_done = 0 < due <= node.iterations and not self.extensions_s
         after = self.aligned(name, [(node.seen_s, math.inf)])
-        # A node that has not ended may be in a long round or a scoring.
-        patience_s = max(
-            STALL_ROUNDS * max(node.round_s, self.round_s), 12 * STALL_S * self.noise_s
-        )
-        is_over = end or name in self.gone or length_s(common(after, self.training)) > patience_s
+        is_over = end or name in self.gone  # the mere end of its log shows nothing
         there = self.aligned(name, node.lives) + ([] if is_over and not is_done else after)
         for from_s in (at_s - self.ahead_s[name] for at_s in node.finished_s):
             # A node that has finished is due again once another one goes on with a longer run.

@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 
 from p2pgan.files import natural
+from p2pgan.record.verdict import asks_for_more
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, duration_text, names_text
 
@@ -65,15 +66,15 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     findings: list[Finding] = []
     sites: list[SiteTime] = []
     note: str = ""
-    """That nothing was found, or what the log cannot tell."""
+    """What the log cannot tell. That nothing was found does not show that nothing is wrong."""
     unlogged: list[str] = []
     """The nodes of which only the logs of others tell."""
 
     def advice(self, remedy: str) -> str:
         """Returns a verdict's remedy, unless it asks for more of a run that loses training."""
-        asks_for_more = "`--iterations`" in remedy or "`--minutes`" in remedy
         is_held_back = any(one.severity and not one.costs_only_time for one in self.findings)
-        return "first mend what holds the run back" if asks_for_more and is_held_back else remedy
+        is_in_vain = is_held_back and asks_for_more(remedy)
+        return "first mend what holds the run back" if is_in_vain else remedy
 
     def troubled_links(self) -> dict[tuple[str, str], str]:
         """Returns the links that a map marks, each as `dead` or `poor`."""

@@ -113,6 +113,8 @@ def _fates(run: Evidence) -> tuple[Counter[Pair], Counter[Pair]]:
     for way, edge in run.edges.items():
         if way[1] not in run.nodes:
             arrived[way] = edge.sent - edge.dropped
+        elif way[1] in run.partial:
+            arrived[way] = edge.received
         else:  # a sender may wait for a lost vector until the run ends
             arrived[way], lost[way] = edge.received, max(0, edge.on_way - _IN_FLIGHT_MAX)
     for (sender, receiver, reason), count in run.tally.undelivered.items():
@@ -133,9 +135,13 @@ def _measured(
     arrived = crossed[pair], crossed[back]
     transfer_s, size_bytes = _transfer(run, pair)
     down_s = length_s(common(run.out_of_reach(*pair) + run.out_of_reach(*back), together))
-    down_s *= not _is_one_sided(run, pair)
-    silent_s = length_s(common(common(_silences(run, pair), _silences(run, back)), together))
-    is_overdue = silent_s > _SILENT_CYCLES * (cycle_s + len(run.neighbors) * transfer_s)
+    down_s *= not _says_nothing(run, pair)
+    silences = common(common(_silences(run, pair), _silences(run, back)), together)
+    silent_s = length_s(silences)
+    patience_s = _SILENT_CYCLES * (cycle_s + len(run.neighbors) * transfer_s)
+    # Both ends may have waited for a third node.
+    away = (span for spans in run.away.values() for span in spans)
+    is_overdue = silent_s > patience_s and length_s(without(silences, away)) > patience_s
     # A connection is found broken only some time after its last vector.
     has_cost = down_s > run.round_s or (down_s and lost[pair] + lost[back])
     has_broken = has_cost and run.lost(*pair) and run.lost(*back)
@@ -216,7 +222,7 @@ def _usual(transfers: Sequence[tuple[float, int]], part: int) -> tuple[float, in
 def _latency_s(run: Evidence, pair: Pair) -> float:
     """Returns a cautious latency, by which the first to come to a meeting sends later."""
     lags_s = run.contact(*pair).lags_s + [-lag_s for lag_s in run.contact(*pair[::-1]).lags_s]
-    if not (run.is_paired and lags_s):
+    if not (run.is_paired and lags_s and run.nodes.keys() >= {*pair}):
         return 0.0
     if run.is_virtual:
         return median_low(map(abs, lags_s))
@@ -260,8 +266,14 @@ def link_findings(run: Evidence, links: Sequence[MeasuredLink]) -> Iterator[Find
             yield describe(run, found)
 
 
-def _is_one_sided(run: Evidence, pair: Pair) -> bool:
-    """Returns whether a coordinator has only given up waiting for a worker that still had it."""
+def _says_nothing(run: Evidence, pair: Pair) -> bool:
+    """Returns whether the loss of a peer says nothing about the link to it.
+
+    A peer without a log or an account may have been down, although its other neighbors have not
+    noticed. A coordinator may only have given up waiting for a worker that still had it.
+    """
+    if not all(end in run.nodes or end in run.presence.accounts for end in pair):
+        return True
     worker = next((end for end in pair if end != COORDINATOR), "")
     has_met = COORDINATOR in pair and run.contact(worker, COORDINATOR).joins > 0
     return has_met and not run.lost(worker, COORDINATOR)
@@ -274,7 +286,7 @@ def _healed_cuts(run: Evidence) -> dict[Pair, list[Span]]:
         ours, theirs = run.lost(*pair), run.lost(*pair[::-1])
         away = [span for end in pair for span in run.away[end] + run.rests(end, "dead", "stopped")]
         cuts = []
-        if _is_one_sided(run, pair):
+        if _says_nothing(run, pair):
             continue
         for loss in united(ours + theirs):
             # Each end knows only that the link worked before and after its own loss.

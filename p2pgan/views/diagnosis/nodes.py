@@ -28,9 +28,6 @@ _SLOW: Final = 1.75
 _FAR_SLOWER: Final = 3.0
 """If most nodes are slow, they take so many times as long as the fastest quarter."""
 
-_BRIEF: Final = 0.1
-"""A node has hardly waited if its waits are below this share of its training."""
-
 _ABSENT_SHARE: Final = 0.05
 _ROUNDS_MIN: Final = 3
 """A shorter absence, or a speed over fewer rounds, says nothing."""
@@ -76,7 +73,9 @@ def _are(nodes: Mapping[str, float]) -> str:
 
 
 def _slow_machines(run: Evidence) -> Iterator[Finding]:
-    factors = _slower({name: node.iteration_s for name, node in run.trainers.items()})
+    # A node that ran mostly at another time than the others sets no standard for them.
+    there = [name for name in run.trainers if absent_s(run, name) <= run.duration_s / 2]
+    factors = _slower({name: run.nodes[name].iteration_s for name in there})
     lost_s = {name: run.nodes[name].usual_train_s * (1 - 1 / factors[name]) for name in factors}
     slow = {name: factor for name, factor in factors.items() if lost_s[name] > run.noise_s}
     if not slow:
@@ -114,20 +113,6 @@ def _waits_s(run: Evidence, node: str) -> dict[str, float]:
     }
 
 
-def unwaiting(run: Evidence) -> list[str]:
-    """Returns the node of a single log if it comes last to its meetings.
-
-    Its log cannot tell whether the others are as fast or far faster.
-    """
-    if not run.is_paired or run.is_timed or len(run.nodes) > 1:
-        return []
-    return [
-        name
-        for name, node in run.nodes.items()
-        if (waits_s := _waits_s(run, name)) and sum(waits_s.values()) < _BRIEF * node.train_s
-    ]
-
-
 def _awaited_peers(run: Evidence) -> Iterator[Finding]:
     """Yields the unlogged partner awaited longest, if a node has waited as for a slow machine."""
     waits = []
@@ -155,7 +140,7 @@ def _paces(run: Evidence) -> tuple[dict[str, float], str]:
         paces = {name: typical(time_s for time_s, _ in each) for name, each in replies.items()}
         return paces, "the time of its answers"
     paces = dict.fromkeys(run.nodes, 1.0)
-    for peer in run.unlogged:
+    for peer in (name for name in run.unlogged if name not in run.partial):
         theirs, ours = max(run.contact(name, peer).rounds for name in run.nodes)
         if theirs > 0 and max(theirs, ours) > 2 * _ROUNDS_MIN and not absent_s(run, peer):
             paces[peer] = ours / theirs
@@ -217,11 +202,9 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
     if name not in run.nodes:
         if length_s(spans) >= run.duration_s:
             return "was out of reach throughout", _REACH
-        is_told = name in run.presence.accounts and not is_gone
-        how = "was not training" if is_told else "was out of reach"
-        if length_s(run.rests(name, "dead")) > length_s(spans) / 2:
-            how = "was down"
-        return f"{how} {spans_text(spans)}", _REACH if is_gone else "its own log tells why"
+        is_down = length_s(run.rests(name, "dead")) > length_s(spans) / 2
+        how = "was down" if is_down else "was out of reach"
+        return f"{how} {spans_text(spans)}", _REACH if is_gone else "ask there what has happened"
     if length_s(run.stalls[name]) > length_s(spans) / 2:
         return "stood still", "check whether its machine sleeps, swaps or has other work"
     if is_gone:

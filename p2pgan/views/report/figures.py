@@ -69,10 +69,9 @@ class ReportData:
 
         The result is empty if no image can be read from the run's `folder`.
         """
-        saved = {
-            node: self._samples[node]
-            for node in _some(sorted(self._samples, key=natural), NODES_MAX)
-        }
+        most = max(map(len, self._samples.values()), default=0)
+        lasting = [node for node, own in self._samples.items() if 2 * len(own) >= most]
+        saved = {one: self._samples[one] for one in _some(sorted(lasting, key=natural), NODES_MAX)}
         every = sorted(set[int]().union(*saved.values()))
         is_aligned = any(all(moment in own for own in saved.values()) for moment in every)
         moments = _some(every, MOMENTS_MAX)

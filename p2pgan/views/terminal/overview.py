@@ -39,7 +39,7 @@ from p2pgan.record.schema import RunOutcome
 from p2pgan.record.scores import plus_minus, summary_lacks_tests
 from p2pgan.stored.summaries import outcome_in
 from p2pgan.text.escaping import printable
-from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
+from p2pgan.text.wording import bytes_text, count_text, duration_text, figure_text, names_text
 from p2pgan.views.algorithms import in_words
 from p2pgan.views.diagnosis.diagnosis import apart_findings
 from p2pgan.views.diagnosis.findings import NAMED_MAX, Diagnosis
@@ -293,6 +293,8 @@ def progress_text(summary: RunSummary) -> str:
     rounds = "up to " if summary.is_timed else f"{count_text(summary.rounds, 'round')}, "
     work = f"{rounds}{count_text(summary.iterations, 'iteration')}"
     took = time_text(summary.spent_s, summary.virtual_s)
+    if summary.diagnosis.findings and not summary.virtual_s and summary.end_s > summary.spent_s + 1:
+        took += f" ({duration_text(summary.end_s)} with the time before its resume)"
     return f"{count_text(len(nodes), 'node')}{part}, {work} in {took}: {_standing(nodes)}"
 
 
@@ -353,7 +355,8 @@ def _standing(nodes: Sequence[NodeSummary]) -> str:
 def _scores(summary: RunSummary) -> Iterator[str]:
     samples = next((spread["samples"] for spread in summary.scores.values()), 0)
     if summary.verdict.fid and samples:
-        yield f"{'verdict':<10}{summary.verdict.title}"
+        whose = "" if _is_whole(summary) else f", by the scores of {_scored(summary)}"
+        yield f"{'verdict':<10}{summary.verdict.title}{whose}"
         yield from _labeled("", summary.diagnosis.advice(summary.verdict.remedy))
     shown = shown_metrics(summary.scorer, summary.metrics)
     labels = {key: (one.title, one.better) for key, one in shown.items()}
@@ -388,6 +391,16 @@ def _scores(summary: RunSummary) -> Iterator[str]:
         yield from quality_lines(summary.quality)
 
 
+def _is_whole(summary: RunSummary) -> bool:
+    """Returns whether the logs of all nodes are there, and each is whole."""
+    is_cut = any(one.kind == "outrun" for one in summary.advice)
+    return not is_cut and all(node.source == "log" for node in summary.nodes)
+
+
+def _scored(summary: RunSummary) -> str:
+    return names_text(node.node for node in summary.counted)
+
+
 def _spread(summary: RunSummary, name: str) -> str:
     """Formats the mean and any margin of the score `name`, and its lowest and highest node."""
     spread, column = summary.scores[name], Column(name, name)
@@ -396,9 +409,7 @@ def _spread(summary: RunSummary, name: str) -> str:
     margin = plus_minus(summary.verdict.margin, name, spread["std"])
     mean = figure_text(spread["mean"]) + (f" ± {figure_text(margin)}" if margin else "")
     if not spread["std"]:
-        is_whole = all(node.source == "log" for node in summary.nodes)
-        whose = "each node" if is_whole else names_text(node.node for node in summary.counted)
-        return f"{mean} of {whose}"
+        return f"{mean} of {'each node' if _is_whole(summary) else _scored(summary)}"
     if not _is_ranked(summary, name):
         return mean
     (least, one), (most, other) = _ends(summary.counted, column)
