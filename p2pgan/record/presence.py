@@ -291,7 +291,7 @@ class Presence:
         *,
         is_live: bool,
         is_over: bool,
-        lagging: Collection[str] = (),
+        lost: Collection[str] | None = None,
     ) -> None:
         """Judges the nodes whose records break off. Call it again whenever the facts change.
 
@@ -300,11 +300,11 @@ class Presence:
             running: whether a node's process runs, where that is known.
             is_live: whether records may still come.
             is_over: whether the nodes have ended the run.
-            lagging: the nodes that have sent more than their logs hold.
+            lost: the nodes without which they have ended it; by default those that are `gone`.
         """
         self.unsettle()
         self._running = {node for node in running if running[node]}
-        lost = self.gone.difference(lagging) if is_over else ()
+        lost = self.gone if lost is None else lost
         for node, one in self._nodes.items():
             if one.own in ENDED:
                 continue

@@ -560,12 +560,23 @@ class RunState:
         at_s = self.clock.at_s(now_s) if may_grow else 0.0
         self.presence.settle(at_s, running, is_live=may_grow, is_over=False)
         standing = self.history.standing(is_live=may_grow)
-        if standing in ("finished", "stopped") or (standing == "silent" and is_summed_up(self.log)):
-            lagging = self._lagging()
-            self.presence.settle(at_s, running, is_live=may_grow, is_over=True, lagging=lagging)
+        if standing in ("finished", "stopped") or (standing == "silent" and self._is_cut()):
+            self.presence.settle(at_s, running, is_live=may_grow, is_over=True, lost=self._lost())
         elif busy and not (self.clock.is_virtual or self.history.is_ending):
             self.presence.settle_stuck([*self._overdue(busy, at_s)])
         return may_grow
+
+    def _is_cut(self) -> bool:
+        """Returns whether the run's summary tells of more training than its log."""
+        outcome, made = _summed_outcome(self.log), max(self.course.by_round.values(), default=0)
+        return outcome is not None and outcome.iterations > made
+
+    def _lost(self) -> set[str]:
+        """Returns the nodes without which the run has ended."""
+        going = {node for node, end in self.history.ends.items() if not end}
+        if going and is_summed_up(self.log) and not _summed_outcome(self.log):
+            return going  # the summary tells only that every process is gone
+        return self.presence.gone - self._lagging()
 
     def _overdue(self, busy: set[str], at_s: float) -> Iterator[str]:
         """Yields those of the `busy` processes whose round takes very long without a cause."""
