@@ -209,7 +209,8 @@ def test_a_site_that_is_restored_after_a_round_trains_the_same(sites, period):
 @pytest.mark.slow
 @pytest.mark.full_size
 def test_a_site_that_has_left_is_replayed_and_so_not_forgotten(sites, monkeypatch):
-    monkeypatch.setattr(joint_step, "WARM_UP", 1000)  # its step is cheaper
+    for name in ("WARM_UP", "_REGRESSION_STEPS"):  # the regression's step is cheaper
+        monkeypatch.setattr(joint_step, name, 10**5)
     monkeypatch.setattr(joint_step, "_PATIENCE_MIN", 2)
     monkeypatch.setattr(joint_step, "_PATIENCE_ROUNDS", 1)
     plans = (plan_of(sites, exchange_every=2, train__precision="float32", seed=n) for n in range(3))

@@ -63,9 +63,9 @@ _UNPAIRED_FROM, _UNPAIRED_BY = 3072, 9216
 
 _AMPLE_PATIENTS: Final = 200
 
-_REGRESSION_PASSES: Final = 2
-"""How often the warm-up may regress on a patient. More passes would learn the details of single
-images, and no texture would hide them yet."""
+_REGRESSION_STEPS: Final = 16
+"""The iterations in which the warm-up regresses on pixels; a small site makes fewer. More would
+learn the details of single images, and no texture would hide them yet."""
 
 _WIDE_BATCH: Final = 16
 """From this size, the operations of one batch keep several cores busy, and need no lanes."""
@@ -91,13 +91,18 @@ class _Drawn(NamedTuple):
     glance: critic.CriticImages | None
 
 
+def _size_of(examples: SiteExamples) -> float:
+    """Returns the share that a site has of an ample number of patients, at most 1."""
+    return min(1, examples.patient_count / _AMPLE_PATIENTS)
+
+
 def _paired(examples: SiteExamples, batch: int, steps: int) -> int:
     """Returns how many images of a batch are paired, at a site that has made so many steps.
 
     The decoder remembers the details of a patient whose images it reconstructs often. A small site
     therefore pairs fewer images, and sooner.
     """
-    size = min(1, examples.patient_count / _AMPLE_PATIENTS)
+    size = _size_of(examples)
     progress = (batch * steps / size - _UNPAIRED_FROM) / (_UNPAIRED_BY - _UNPAIRED_FROM)
     most = 1 - size * (1 - examples.recipe.unpaired_max)
     return max(1, batch - round(batch * most * min(1, max(0, progress))))
@@ -309,8 +314,8 @@ class JointTask:
         (player, tensors, judge), descent = networks, learner.descent
         rngs = [_rng_from(feed) for _ in range(count)]
         is_warming_up = table.iterations() < WARM_UP
-        passes = table.iterations() * self.batch / learner.examples.patient_count
-        is_regression = is_warming_up and passes < _REGRESSION_PASSES
+        regression_steps = _REGRESSION_STEPS * _size_of(learner.examples)
+        is_regression = is_warming_up and table.iterations() < regression_steps
         if self._played(learner) % replay.PLANNED == 0 or not learner.replays:
             self._attend(learner, player, table)
             if not self._played(learner):

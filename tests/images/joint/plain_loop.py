@@ -197,7 +197,7 @@ class Site:
             losses["replay"] = (errors + moved).mean((1, 2, 3)).sum() / 2
 
         loss_d, of_heads = torch.zeros(()), ()
-        if self.age < 64 and self.age * batch < 2 * len(set(examples.patients)):
+        if self.age < 16 * size:
             losses["pixels"] = relative_errors(real.images, fake.images).abs().mean()
         else:
             sights = [examples.sight(one, view) for one in (real, fake)]

@@ -22,11 +22,11 @@ def clouds(count, seed):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
-@pytest.mark.parametrize("seed", range(2))
-def test_a_young_decoder_remakes_its_patients_no_better_than_strangers(tmp_path, seed):
+@pytest.mark.parametrize(("seed", "batch"), [(0, 16), (1, 6)])
+def test_a_young_decoder_remakes_its_patients_no_better_than_strangers(tmp_path, seed, batch):
     members, strangers = np.split(clouds(PATIENTS + 200, seed), [PATIENTS])
     np.savez(tmp_path / "site.npz", x_train=members[:, 0], x_test=strangers[:20, 0])
-    alone = {"nodes": 1, "algorithm": "standalone", "batch_size": 16, "seed": seed}
+    alone = {"nodes": 1, "algorithm": "standalone", "batch_size": batch, "seed": seed}
     plan = plan_of(f"folder:{tmp_path / 'site.npz'}", **alone)
     cohort = plan.cohort(plan.nodes, threads=1)
     describe = cohort.task.examples[0].describe

@@ -46,7 +46,7 @@ class Case:
 
 CASES = {
     "the regression, which the small site ends first": Case(
-        [(2, 2)] * 2, steps=0, age=7, settings={"exchange_every": 2}
+        [(2, 2)] * 2, steps=0, age=0, settings={"exchange_every": 2}
     ),
     "the warm-up and its end": Case([(2, 2)] * 2, steps=0, age=61, settings={"exchange_every": 2}),
     "ever more unpaired images": Case([(3, 1)], steps=1166, settings={"batch_size": 5}, shift=0.4),
