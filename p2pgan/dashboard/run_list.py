@@ -18,7 +18,8 @@ from msgspec.structs import replace
 from p2pgan.comparison.contests import COPIES, contests, winners
 from p2pgan.comparison.curves import Point, RunCurve, iterations, over_seeds, scorings, seconds
 from p2pgan.comparison.directory import RUNS, ComparisonDirectory, search
-from p2pgan.comparison.read import Group, is_pool, read, with_pools
+from p2pgan.comparison.pools import is_pool, with_pools
+from p2pgan.comparison.read import Group, read
 from p2pgan.config.scorers import networks_of, scorer_of
 from p2pgan.dashboard.cards.glance import Glance, glance
 from p2pgan.dashboard.state.watched import Stamp, WatchedRun, edition_of, stamp_of
