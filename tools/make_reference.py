@@ -89,7 +89,7 @@ A command exits with one of these statuses:
   [outcome](outcome.md) is `failed`, as when its generator has diverged or its last step has failed.
 - 2: A command, option or argument is unknown or missing.
 - 3: A run is `incomplete`: a node never met a neighbor, or the result lacks a site's own images.
-  `audit --fail-on` exits with 3 on that verdict.
+  `audit --fail-on` exits with 3 on that verdict, and `logs fetch` if it lacks a log.
 - 130: `train`, `simulate`, `compare` or `up` saved and stopped after SIGTERM or Ctrl-C,
   or a second Ctrl-C ended `node start` without saving.
 """
