@@ -86,7 +86,7 @@ def short_and_repeatable() -> Iterator[None]:
         return type(found)((values, vectors * signs))
 
     with (
-        patch.multiple(step, WARM_UP=2, _UNPAIRED_FROM=9, _UNPAIRED_BY=15),
+        patch.multiple(step, WARM_UP=2, _REGRESSION_STEPS=99, _UNPAIRED_FROM=9, _UNPAIRED_BY=15),
         patch.object(torch.linalg, "eigh", with_fixed_signs),
         patch.object(ReplayBatch, "loss", lambda own, net, made: loss(own, net, made + 0.01)),
     ):
