@@ -15,6 +15,7 @@ import argparse
 import json
 import math
 import shutil
+import statistics
 import subprocess
 import sys
 from functools import cache, partial
@@ -28,7 +29,7 @@ from matplotlib.figure import Figure
 import p2pgan
 from p2pgan.files import write_atomic
 from p2pgan.plan.situation import LONG_BATCH
-from tools.studies import gossip, worth
+from tools.studies import generator_attacks, gossip, worth
 from tools.studies.judge import IMAGES, Judge
 
 TRIALS = {"labeled": "alike:4:200", "small": "alike:8:40"}
@@ -38,7 +39,8 @@ MEASURES = {
     "recall": "judge's recall",
     "pretrained": "gain, pretrained",
     "untrained": "gain, from scratch",
-    "membership": "membership AUC",
+    "membership": "AUC by the nearest sample",
+    "attack": "AUC of the strongest attack",
     "weights": "root mean square of the weights",
 }
 
@@ -84,15 +86,24 @@ class Sites:
         weights = torch.cat([one.detach().flatten() for one in runs[0].generator().parameters()])
         problems = [one["code"] for run in runs for one in run.summary["outcome"]["problems"]]
         return self._judged(samples, np.concatenate(used), picture) | {
+            "attack": self._strongest_attack(runs, used),
             "weights": float(weights.square().mean().sqrt()),
             "problems": sorted({*problems}),
         }
+
+    def _strongest_attack(self, runs: list[p2pgan.Run], shards: list[np.ndarray]) -> float:
+        """Returns the highest AUC of the attacks on a generator, each averaged over the runs."""
+        found = [
+            generator_attacks.aucs(run, self.training.some(shard), self.test)
+            for run, shard in zip(runs, shards, strict=True)
+        ]
+        return max(statistics.fmean(one[name] for one in found) for name in found[0])
 
     def real_measures(self, picture: Path) -> dict[str, Any]:
         """Judges the sites' real images in the place of samples."""
         held = np.concatenate(self.shards)
         measures = self._judged(self.training.some(held), held, picture)
-        return measures | {"weights": math.nan, "problems": []}
+        return measures | {"attack": math.nan, "weights": math.nan, "problems": []}
 
     def _judged(self, samples: gossip.Images, members: np.ndarray, picture: Path) -> dict[str, Any]:
         judged, others = samples.some(slice(IMAGES)), (self.test.pixels, self.spare.pixels)
