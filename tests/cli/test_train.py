@@ -84,9 +84,12 @@ def test_a_named_model_needs_its_weights_and_damaged_ones_are_refused():
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
-@pytest.mark.filterwarnings("ignore:the training was too short")
+@pytest.mark.filterwarnings("ignore:the (training was|time is) too short")
 def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatch):
-    """On this clock a round takes 10 seconds, and all else none."""
+    """On this clock a round takes 10 seconds, and all else none.
+
+    The forecast times real iterations, so only a slow machine is warned before the run.
+    """
     now = [0.0]
     play, clock = (
         time_limit.WallLimit.after_round,
@@ -109,7 +112,7 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
     longer = p2pgan.train(resume="run", minutes=1, progress=False)
     assert longer.summary["iterations"] - before in (5, 6, 7)
     assert not longer.interrupted
-    with pytest.warns(UserWarning, match="too short"):
+    with pytest.warns(UserWarning, match="training was too short"):
         shortest = p2pgan.train(resume="run", minutes=1e-6, progress=False)
     assert shortest.summary["iterations"] - longer.summary["iterations"] <= 2
 
