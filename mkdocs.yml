@@ -55,3 +55,4 @@ nav:
       - reference/records.md
       - reference/states.md
       - reference/limits.md
+      - reference/reading.md

@@ -163,7 +163,7 @@ def _distance_km(one: tuple[float, float], other: tuple[float, float]) -> float:
 
 
 def property_of(key: str) -> str:
-    """Returns the property of `IDEAL_LINK` that an edge's attribute states, or nothing."""
+    """Returns our name for an edge's attribute, such as `latency_s` for `delay_ms`, or else ""."""
     return _meaning(key)[0]
 
 

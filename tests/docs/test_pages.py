@@ -94,6 +94,7 @@ def test_the_table_of_contents_links_to_every_page():
 def test_the_manual_stays_short():
     written = [page for page in MANUAL if page.parent.name != "reference"]
     assert len(written) <= 20
+    written.append(ROOT / "docs/reference/reading.md")  # which is not generated
     assert sum(len(page.read_text("utf-8").split()) for page in written) < 29_000
 
 

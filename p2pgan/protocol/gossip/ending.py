@@ -187,7 +187,7 @@ class Ending:
 
     @property
     def fetched(self) -> Arrival | None:
-        """The run's result that the node is loading, because it has missed the end."""
+        """A neighbor's final networks, which a node that has missed the last step takes instead."""
         return self._vote.arrival if self._vote else None
 
     def adopted(self, stand: Stand) -> Cause:
