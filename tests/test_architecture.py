@@ -382,8 +382,6 @@ def all_that_leaves_passes_the_gate(source):
 
 
 OTHER_SETTINGS = {
-    "plan/plan.py",  # `Plan.retimed`
-    "plan/task_trial.py",  # only a trial shows whether a user's code reads the classes
     *("plan/device_check.py", "images/audit/measures.py", "results/personal.py"),  # runs of theirs
     "daemon/start/node_plan.py",  # only for the run's name
 }

@@ -121,11 +121,11 @@ class RoundBar(Bar):
 
     def show(self, simulation: Simulation) -> None:
         """Shows the simulation's progress, speed, scores and remaining time."""
-        done, plan = simulation.round, simulation.plan
+        done, plan, length = simulation.round, simulation.plan, simulation.length
         speed = simulation.iterations * plan.round_nodes / max(simulation.busy_s, 1e-9)
         costs = asdict(simulation.costs)
         spent_s = sum(costs[part] for part in COSTS)
-        left = _left(time_left_s(done, plan.rounds, spent_s))
+        left = _left(time_left_s(done, length.rounds, spent_s))
         scores, has_ms = simulation.scores, plan.scorer_name not in WITHOUT_CLASSES
         is_single = plan.scorer_name in OF_SINGLE
         self._costs = costs_text(costs)
@@ -134,10 +134,10 @@ class RoundBar(Bar):
             f"{speed:,.{0 if speed >= 10 else 2}f} node-iterations/s",
             left,
         )
-        self.move(f"{self._head}round {done}/{plan.rounds}", done, plan.rounds, figures)
+        self.move(f"{self._head}round {done}/{length.rounds}", done, length.rounds, figures)
         if scores and simulation.scored_round == done > self._reported:
             self._reported = done
-            head = f"{self._head}iteration {simulation.iterations}/{plan.config.iterations}"
+            head = f"{self._head}iteration {simulation.iterations}/{length.iterations}"
             self.report(
                 head, scores_text(scores, is_single=is_single, has_ms=has_ms, has_range=True), left
             )

@@ -276,7 +276,8 @@ class _Previews:
         plan, start_s = simulation.plan, time.monotonic()
         self.draw = lambda: sheets.draw_preview(plan, simulation.directory, simulation.generator)
         is_first, self._is_first = self._is_first, False
-        if is_first or (self._chore.is_due(start_s) and simulation.round < plan.rounds):
+        is_last = simulation.round >= simulation.length.rounds
+        if is_first or (self._chore.is_due(start_s) and not is_last):
             path = self.draw()
             if is_first:
                 self._say(f"samples so far, updated now and then: {path}")

@@ -20,6 +20,7 @@ from p2pgan.plan.extending import stored_config
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.prepare import prepare_all
 from p2pgan.plan.reading import has_secrets
+from p2pgan.plan.settling import after_trial
 from p2pgan.plan.situation import has_own_images
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results.evaluation import known_classes, synthetic_set
@@ -72,7 +73,7 @@ def train(
     if cell.clock == "virtual":
         done = virtual.simulate(plan, data_dir, out, on_step, on_interrupt)
     elif directory.state.is_file():
-        plan = plan.retimed({"iterations": stored_config(directory).iterations})
+        plan = after_trial(plan, {"iterations": stored_config(directory).iterations})
         done = lockstep.simulate(plan, data_dir, directory, on_round, on_interrupt)
     else:
         done = lockstep.simulate(plan, data_dir, out, on_round, on_interrupt)

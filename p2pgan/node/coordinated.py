@@ -277,7 +277,7 @@ def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
         pacing=_pacing(plan),
         is_watchful=plan.is_watchful,
         is_defended=plan.is_defended,
-        is_scored=plan.is_scored,
+        is_scored=plan.length.is_scored,
         patience=config.score.patience,
         deadline=DeadlineSettings(
             first_s=limits.deadline_first_s,

@@ -211,7 +211,7 @@ def _with_timing(settings: PeerSettings, plan: Plan, place: NodePlace) -> PeerSe
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
         check_s=CHECK_S * checks_at_the_end(config),
-        is_scored=plan.is_scored,
+        is_scored=plan.length.is_scored,
         timed_scores=plan.timed_scores,
         patience=config.score.patience,
         common=sum_settings(plan, place, ways=2),

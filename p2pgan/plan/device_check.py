@@ -28,7 +28,7 @@ from p2pgan.gan.optimizers import Adam
 from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.plan.gpus import Placement, found, without_gpu
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.settling import on_cpu
+from p2pgan.plan.settling import basis_of, settled
 from p2pgan.user_code import is_own
 
 _TRIALS: Final = (
@@ -115,7 +115,7 @@ def _plan(name: str, count: int, more: Mapping[str, object]) -> LoadedPlan:
     if not pair.kind.traits.has_own_optimizer:
         settings["train.optimizer"] = "sgd"
     config = with_settings(RunConfig(), {**settings, "score.scorer": "random", **more})
-    return on_cpu(config, Path())
+    return settled(basis_of(config, Path()))
 
 
 def _on(device: torch.device, plan: LoadedPlan, more: Mapping[str, object] = {}) -> LoadedPlan:

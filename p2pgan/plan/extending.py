@@ -1,6 +1,6 @@
 """Resumes a stored run with a greater length, within its privacy budget."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 import tomli_w
@@ -92,8 +92,12 @@ def extend_daemons(plan: Plan, directory: RunDirectory, node: str | None = None)
 
 def store(config: RunConfig, directory: RunDirectory, keys: Iterable[str]) -> bool:
     """Copies the values of `keys` from `config` into `run.toml`; returns whether any changed."""
+    return store_values({key: value_of(config, key) for key in keys}, directory)
+
+
+def store_values(values: Mapping[str, object], directory: RunDirectory) -> bool:
+    """Writes `values` into `run.toml`, by dotted key; returns whether any changed."""
     before = stored_config(directory)
-    values = {key: value_of(config, key) for key in keys}
     changes = [nested(k, v) for k, v in values.items() if v not in (None, value_of(before, k))]
     if changes:
         tables = merge(directory.read_run_toml(), *changes)

@@ -6,7 +6,6 @@ The settings must name their model and batch. Nothing here changes the run's.
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
 
 import msgspec
 import numpy as np
@@ -21,9 +20,9 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.pixels import Indices
+from p2pgan.plan.basis import RunFacts
 from p2pgan.plan.compatibility import of_coordinator_without_images, refuse
 from p2pgan.plan.components import Choices
 from p2pgan.plan.images import (
@@ -44,17 +43,6 @@ from p2pgan.plan.systems import system_of
 from p2pgan.plan.validation import check_enough, check_fits
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.notes import Say, unheard
-
-
-class RunFacts(NamedTuple):
-    """What a run learns from its overlay and its images."""
-
-    overlay: Overlay
-    images: RunImages
-    classes: tuple[str, ...]
-    """The run's class names, which other nodes may learn."""
-    source: str
-    """The data set's name in a stored run, which holds no path of a node's own images."""
 
 
 def gathered(

@@ -38,6 +38,7 @@ from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.overlay.group_file import history_of
+from p2pgan.plan.basis import Basis
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.plan.gpus import ON_CPU, Placement
 from p2pgan.plan.inheritance import earlier_config
@@ -75,6 +76,8 @@ class LoadedPlan(Plan):
     """The local moving averages of a `Task` that take part in the last step."""
     placement: Placement = field(default=ON_CPU, kw_only=True, repr=False)
     """Where it computes. `config.device` stays as it was given, so that a stored run can move."""
+    basis: Basis | None = field(default=None, kw_only=True, repr=False)
+    """What it was resolved from."""
 
     def local_state(self, node: str) -> bytes:
         if node == EVERYONE:  # a preview shows the first node's generator

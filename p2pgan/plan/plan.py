@@ -12,7 +12,6 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import accumulate
-from typing import Self
 
 import numpy as np
 from torch import Tensor
@@ -23,7 +22,6 @@ from p2pgan.compression.formats import Codec
 from p2pgan.compression.sparse import Copies, SparseCodec
 from p2pgan.config.image_form import aspect_text, ratio_of
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import with_settings
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.hardware import cores
@@ -45,6 +43,7 @@ from p2pgan.mixing.permutations import Permutations
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.plan.inheritance import carried_settings
+from p2pgan.plan.length import Length
 from p2pgan.plan.slots import size_table_of
 from p2pgan.plan.systems import System, system_of
 from p2pgan.protocol.links.handshake import Listed, listed
@@ -70,8 +69,6 @@ def layers_of(net: Net, network: Network) -> dict[str, slice]:
     ends = [0, *accumulate(slot.size for slot in network.slots)]
     return {names[place]: slice(ends[place], ends[place + 1]) for place in sorted(names)}
 
-
-_OF_TIME = frozenset({"iterations", "score.every", "score.times", "score.samples"})
 
 _AVERAGING_MIN = 10
 """Minimum rounds of the last step for asynchronous nodes. They mix a vector one round after it was
@@ -134,15 +131,6 @@ class Plan(ABC):
 
         `everybody` holds the pooled feature statistics of all nodes' test images, for a second FID.
         """
-
-    def retimed(self, values: Mapping[str, int]) -> Self:
-        """Returns the plan with another length, or with other times and sizes of its scores.
-
-        A time limit changes these once the machine's speed is known, and again while a run in
-        lockstep trains. Neither the images nor the networks depend on them.
-        """
-        assert values.keys() <= _OF_TIME
-        return replace(self, config=with_settings(self.config, values)) if values else self
 
     @property
     def counts_samples(self) -> bool:
@@ -297,9 +285,11 @@ class Plan(ABC):
         return self.config.exchange_every
 
     @property
-    def rounds(self) -> int:
-        """The number of rounds. The last one may be shorter, and also ends with an exchange."""
-        return -(-self.config.iterations // self.exchange_every)
+    def length(self) -> Length:
+        """The length with which the run begins."""
+        score = self.config.score
+        every = 0 if self.timed_scores else score.every
+        return Length(self.config.iterations, self.exchange_every, every, score.times)
 
     @property
     def round_max(self) -> int:
@@ -386,7 +376,7 @@ class Plan(ABC):
             code=self.algorithm.own,
             first=first,
             seed=self.config.seed,
-            rounds=self.rounds,
+            rounds=self.length.rounds,
             layers={net: layers_of(net, one) for net, one in self.model.networks.items()},
         )
 
@@ -561,19 +551,6 @@ class Plan(ABC):
         rng = stream(self.config.seed, EVERYONE, "rehearsal")
         rehearsed = rounds(draw, self.overlay.neighbor_indices(), rng)
         return max(rehearsed, _AVERAGING_MIN) if self.config.final == "average" else rehearsed
-
-    @property
-    def score_every(self) -> int:
-        """The rounds between scores; 0 if no round but the last is scored by its number."""
-        score = self.config.score
-        if score.every is not None:
-            return score.every
-        return 0 if self.timed_scores else max(1, round(self.rounds / score.times))
-
-    def is_scored(self, round_: int) -> bool:
-        """Whether generators are scored after `round_` (counted from 1). The last always is."""
-        every = self.score_every
-        return round_ >= self.rounds or (every > 0 and round_ % every == 0)
 
 
 def model_of(config: RunConfig) -> Model:

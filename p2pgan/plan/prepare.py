@@ -10,10 +10,11 @@ from p2pgan.data.datasets import OWN, Split
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring import sums
 from p2pgan.plan import device_check, task_trial
+from p2pgan.plan.basis import Basis
 from p2pgan.plan.components import Clock
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.placement import is_tried_for_room, placement_of
-from p2pgan.plan.settling import on_cpu
+from p2pgan.plan.settling import basis_of, settled
 from p2pgan.plan.validation import check_scorer
 from p2pgan.text.notes import Say, unheard
 
@@ -43,8 +44,8 @@ def prepare(
     """
     if _training != 0:
         model_kind(config.model).check_trainable()
-    plan = on_cpu(config, data_dir, say, is_coordinator=is_coordinator, clock=clock)
-    return _tried(plan, say, clock, _training)
+    basis = basis_of(config, data_dir, say, is_coordinator=is_coordinator, clock=clock)
+    return _tried(basis, say, _training)
 
 
 def prepare_results(
@@ -54,19 +55,16 @@ def prepare_results(
 
     The result serves for scores, audits and pictures, and trains nothing.
     """
-    return _tried(on_cpu(config, data_dir, say, stored=stored), say, None, training=0)
+    return _tried(basis_of(config, data_dir, say, stored=stored), say, training=0)
 
 
-def _tried(plan: LoadedPlan, say: Say, clock: Clock | None, training: int | None) -> LoadedPlan:
+def _tried(basis: Basis, say: Say, training: int | None) -> LoadedPlan:
     """Places a run on its device, and tries a user's model and the room for `training` nodes."""
+    plan, clock = settled(basis), basis.clock
     plan = replace(plan, placement=placement_of(plan.config))
+    if code := task_trial.code_facts(plan, clock, say):
+        plan = settled(basis._replace(code=code), plan.placement)
     config, pair, shards = plan.config, plan.model, plan.shards
-    if pair.step == "own":
-        plan = task_trial.tried(plan, clock, say)
-    elif pair.objective is not None and pair.outline:
-        plan = task_trial.for_learner(plan, say)
-    elif pair.outline:
-        plan = task_trial.for_modules(plan)
     if training is None:
         training = 1 if clock == "torchrun" else len(shards)
     if training and shards and is_tried_for_room(config, plan.device):

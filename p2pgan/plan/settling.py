@@ -1,14 +1,14 @@
 """Takes a run's settings one way: from the given ones, by the facts, to the resolved ones.
 
-    given ──_checked──▶ asked ──gathered──▶ facts ──_resolved──▶ the plan's settings
+    given ──basis_of──▶ asked settings and facts ──settled──▶ the plan
 
-The settings are checked twice: as they are asked, so that no image is read in vain, and as they are
-resolved. Two facts need the finished plan, and so come later: the machine's speed (`Plan.retimed`),
-and whether a user's code reads the classes (`task_trial.py`).
+The settings are checked as they are asked, so that no image is read in vain, and as they are
+resolved. No plan's settings change. Two facts take a trial, for which a plan is made and dropped:
+what a user's model does with real examples (`task_trial.py`), and the machine's speed.
 """
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -18,6 +18,7 @@ from p2pgan.config.image_form import ratio_of
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.presets import with_preset
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.config.training import TrainConfig
 from p2pgan.config.values import check
 from p2pgan.data.datasets import OWN, Dataset, Split, has_own
@@ -31,9 +32,11 @@ from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.pixels import Indices
 from p2pgan.plan import compatibility
+from p2pgan.plan.basis import Basis, RunFacts
 from p2pgan.plan.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.plan.components import Clock
-from p2pgan.plan.facts import RunFacts, gathered
+from p2pgan.plan.facts import gathered
+from p2pgan.plan.gpus import ON_CPU, Placement
 from p2pgan.plan.implied import declared_classes, with_batch, with_model
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_step import plan_class, streams_of
@@ -45,7 +48,7 @@ from p2pgan.plan.validation import check_buffer, check_privacy, check_settings
 from p2pgan.text.notes import Say, unheard
 
 
-def on_cpu(
+def basis_of(
     config: RunConfig,
     data_dir: Path,
     say: Say = unheard,
@@ -53,28 +56,48 @@ def on_cpu(
     is_coordinator: bool = False,
     clock: Clock | None = None,
     stored: Sequence[Split] | None = None,
-) -> LoadedPlan:
-    """Checks the settings, and returns the run with its images, before it is given a device."""
+) -> Basis:
+    """Checks the settings as they are asked, and reads the run's overlay and images."""
     asked = _checked(config, clock)
     facts = gathered(asked, data_dir, say, stored, is_coordinator=is_coordinator)
+    is_task = model(asked.model or "").step == "own"
+    return Basis(asked, clock, facts, streams_of(asked, facts.overlay.nodes) if is_task else {})
+
+
+def settled(basis: Basis, placement: Placement = ON_CPU) -> LoadedPlan:
+    """Resolves the settings by the facts, and returns the plan."""
+    asked, clock, facts, streams, code = basis
     overlay, images = facts.overlay, facts.images
     shards = {node: training for node, (training, _) in images.sites.items()}
-    config, chosen, pair = _resolved(_of_facts(asked, facts), overlay, [*shards.values()], clock)
+    config = _of_facts(asked, facts._replace(classes=code.classes) if code else facts)
+    config, chosen, pair = _resolved(config, overlay, [*shards.values()], clock)
     if config.privacy.is_on and shards:
         config = _with_privacy(config, images.dataset, [*shards.values()])
     return plan_class(pair)(
         config,
         chosen,
         overlay,
-        pair,
-        images.dataset,
+        code.model if code else pair,
+        code.dataset if code else images.dataset,
         shards,
         images.whole,
         tests={node: tests for node, (_, tests) in images.sites.items() if tests is not None},
         own_classes=images.classes,
-        streams=streams_of(asked, overlay.nodes) if pair.step == "own" else {},
+        streams=streams,
         secret=secrets.randbits(256) if has_secrets(config) else None,
+        averages=code.averages if code else {},
+        placement=placement,
+        basis=basis,
     )
+
+
+def after_trial(trial: LoadedPlan, chosen: Mapping[str, int]) -> LoadedPlan:
+    """Returns the plan that also asks for the values that were `chosen` by the speed of `trial`."""
+    if not chosen:
+        return trial
+    assert trial.basis is not None
+    asked = with_settings(trial.basis.asked, chosen)
+    return settled(trial.basis._replace(asked=asked), trial.placement)
 
 
 def check_without_images(config: RunConfig, shards: list[Indices]) -> None:

@@ -1,4 +1,4 @@
-"""Tries a user's model on real examples before a run, and settles the run's list of classes.
+"""Tries a user's model on real examples before a run, and finds out which classes it needs.
 
 The trial of a `Task` steps a disposable copy, with random generators of its own. It shapes lazy
 layers, refuses state that the run would lose, and finds out whether the task reads labels.
@@ -15,14 +15,14 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-import msgspec
 import numpy as np
 import torch
 from torch import Tensor, nn
 from torch.utils._pytree import tree_map_only
 
-from p2pgan.data.datasets import OWN, SITES, kind_of
+from p2pgan.data.datasets import OWN, SITES, Dataset, kind_of
 from p2pgan.errors import ConfigError, DataError
+from p2pgan.gan.model import Model
 from p2pgan.gan.modules import dependence
 from p2pgan.gan.modules.attributes import restored, saved
 from p2pgan.gan.modules.averages import Averages, average_in
@@ -44,6 +44,7 @@ from p2pgan.gan.modules.task_network import (
 from p2pgan.gan.modules.untried import on_examples
 from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.pixels import as_inputs
+from p2pgan.plan.basis import CodeFacts
 from p2pgan.plan.components import Clock
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.own_code.digest import CodeReader, outer_values
@@ -72,8 +73,21 @@ class _Unread(Tensor):
         return super().__torch_function__(func, types, args, kwargs)  # type: ignore[no-untyped-call]
 
 
-def tried(plan: LoadedPlan, clock: Clock | None, say: Say) -> LoadedPlan:
-    """Tries the task of a new run, and returns the run with its final model and classes.
+def code_facts(plan: LoadedPlan, clock: Clock | None, say: Say) -> CodeFacts | None:
+    """Tries the user's model of `plan`; `None` if the model is built in."""
+    if plan.model.step == "own":
+        return _of_task(plan, clock, say)
+    if not plan.model.outline:
+        return None
+    dataset, classes = plan.dataset, plan.config.classes
+    if plan.model.objective is not None:
+        classes = _one_class_list(plan, lambda: True, say)
+        dataset = with_own_targets(plan.model, dataset)
+    return CodeFacts(_adapted(plan), dataset, classes, {})
+
+
+def _of_task(plan: LoadedPlan, clock: Clock | None, say: Say) -> CodeFacts:
+    """Tries a user's `Task`.
 
     Raises:
         ConfigError: if the task fails on its data, or has state that the run would lose.
@@ -95,22 +109,17 @@ def tried(plan: LoadedPlan, clock: Clock | None, say: Say) -> LoadedPlan:
             whole = plan.model.completion.from_data(None if batch is None else trial.use)
             plan = replace(plan, model=as_started(whole, plan.config.seed))
             trial = replace(trial, plan=plan)
+        found = CodeFacts(plan.model, plan.dataset, plan.config.classes, {})
         if batch is None:  # a coordinator may have no data
-            return plan
-        plan = replace(plan, averages=trial.check(clock))
+            return found
+        found = found._replace(averages=trial.check(clock))
         if plan.streams:
-            return _with_classes_of_streams(plan, trial.reads_labels)
-        return _with_one_class_list(plan, trial.reads_labels, say)
+            return found._replace(dataset=_with_classes_of_streams(plan, trial.reads_labels))
+        return found._replace(classes=_one_class_list(plan, trial.reads_labels, say))
 
 
-def for_learner(plan: LoadedPlan, say: Say) -> LoadedPlan:
-    """Returns the run of a user's `Learner` with its targets and its list of classes."""
-    plan = _with_one_class_list(plan, lambda: True, say)
-    return for_modules(replace(plan, dataset=with_own_targets(plan.model, plan.dataset)))
-
-
-def for_modules(plan: LoadedPlan) -> LoadedPlan:
-    """Tries a user's `Learner` or discriminator on real examples, and returns the adapted run.
+def _adapted(plan: LoadedPlan) -> Model:
+    """Tries a user's `Learner` or discriminator on real examples, and returns the adapted model.
 
     Raises:
         ConfigError: if it fails on them, or treats them in a way that privacy does not allow.
@@ -118,14 +127,12 @@ def for_modules(plan: LoadedPlan) -> LoadedPlan:
     images, shard = plan.dataset.images, next(iter(plan.shards.values()), np.arange(0))
     fits = math.prod(images.shape[1:]) == math.prod(plan.model.image_shape)
     if not len(shard) or not fits:
-        return plan
+        return plan.model
     chosen = shard[np.arange(_EXAMPLES) * len(shard) // _EXAMPLES]
     model = on_examples(plan.model, as_inputs(torch.from_numpy(images[chosen])))
-    if model is plan.model:
-        return plan
-    if plan.config.privacy.is_on:
+    if model is not plan.model and plan.config.privacy.is_on:
         check_privacy(plan.config, model)
-    return replace(plan, model=model)
+    return model
 
 
 @dataclass(frozen=True)
@@ -278,10 +285,10 @@ class _Trial:
         return True
 
 
-def _with_one_class_list(
+def _one_class_list(
     plan: LoadedPlan, reads_labels: Callable[[], bool], say: Say
-) -> LoadedPlan:
-    """Makes the sites' class names a setting of the run, if its model reads labels.
+) -> tuple[str, ...]:
+    """Returns the run's classes, which are the sites' class names if its model reads labels.
 
     Every node then numbers its classes by that list, and nodes with another list are refused. The
     names of folders stay private if the labels are not used.
@@ -289,18 +296,18 @@ def _with_one_class_list(
     config, names = plan.config, plan.own_classes
     has_folders = kind_of(config.dataset) in (OWN, SITES) and plan.dataset.images.dtype == np.uint8
     if config.classes or not (names and has_folders and reads_labels()):
-        return plan
+        return config.classes
     if config.dataset == OWN:
         listed = names_text(names, len(names))
         say(f"the class names are sent to other nodes, so that all use the same classes: {listed}")
-    return replace(plan, config=msgspec.structs.replace(config, classes=names))
+    return names
 
 
-def _with_classes_of_streams(plan: LoadedPlan, reads_labels: Callable[[], bool]) -> LoadedPlan:
+def _with_classes_of_streams(plan: LoadedPlan, reads_labels: Callable[[], bool]) -> Dataset:
     """Checks that data sets which name their classes agree, and lets nodes compare those names."""
     lists = {f"node `{node}`": one.classes for node, one in plan.streams.items() if one.classes}
     if not lists or not reads_labels():
-        return plan
+        return plan.dataset
     if plan.config.classes:
         lists = {"the setting `classes`": plan.config.classes} | lists
     (first, names), *others = lists.items()
@@ -312,7 +319,7 @@ def _with_classes_of_streams(plan: LoadedPlan, reads_labels: Callable[[], bool])
                 at="data",
                 hint="number all data sets by one list, and give it to them as `classes`",
             )
-    return replace(plan, dataset=replace(plan.dataset, class_names=names))
+    return replace(plan.dataset, class_names=names)
 
 
 _DATA: Final = (int, float, list, dict, set, deque, np.ndarray, Tensor, nn.Module)

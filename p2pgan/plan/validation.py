@@ -327,7 +327,7 @@ def check_own_draw(plan: Plan) -> None:
     Raises:
         ConfigError: if the function fails, or gives nodes too few networks for the robust rule.
     """
-    rounds = range(1, min(plan.rounds, TRIED_ROUNDS) + 1)
+    rounds = range(1, min(plan.length.rounds, TRIED_ROUNDS) + 1)
     for nets in plan.algorithm.own_drawn:
         most = max(len(heard) for i in rounds for heard in plan.own_exchange.arrivals(i, nets))
         if most:

@@ -29,6 +29,7 @@ from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.prepare import prepare, prepare_all
 from p2pgan.plan.resolver import Resolved, fetch_model_weights, resolve
+from p2pgan.plan.settling import after_trial
 from p2pgan.plan.situation import Situation, Way
 from p2pgan.plan.validation import failure_warning
 from p2pgan.request.briefing import Forecast, brief, is_instant, tell_counts
@@ -157,7 +158,7 @@ def plan_run(
         say(line)
     if not daemon:
         tell_counts(plan, tell)
-    plan, forecast, fitted = _in_time(plan, config, replace(request, minutes=minutes), tell)
+    plan, forecast, fitted = _in_time(plan, replace(request, minutes=minutes), tell)
     if request.will_start:
         plan.load_scorer()
     if request.is_processor_time:  # a comparison tells the time of all its runs at once
@@ -237,19 +238,19 @@ def _of_images(config: RunConfig, briefing: Say | None, *, is_timed: bool) -> Sa
 
 
 def _in_time(
-    plan: LoadedPlan, config: RunConfig, request: Request, say: Say
+    plan: LoadedPlan, request: Request, say: Say
 ) -> tuple[LoadedPlan, Forecast | None, Collection[str]]:
-    """Fits a plan that was prepared from `config` to its time limit, by its speed on this machine.
+    """Chooses what fits a run's time limit, by the speed of `plan` on this machine.
 
-    Returns the plan, its speed if all its nodes train here in lockstep, and the keys that changed.
+    Returns the plan to run, its speed if all nodes train here in lockstep, and the chosen keys.
     """
     daemon, given = request.daemon, {*request.given, *flat(request.sources.given())}
-    values: dict[str, Any] = {}
+    config, values = plan.config, dict[str, int]()
     if daemon is not None:  # sites must agree on the batch, so it does not depend on their speed
         is_fresh = request.is_new or daemon.joins
         if config.minutes and is_fresh and plan.system.is_owner(daemon.node):
             values = fewer_scorings(plan, plan.limit_s, given)
-        return plan.retimed(values), None, values
+        return after_trial(plan, values), None, values
     # `up` keeps its time limit in the settings, and its daemons share this machine's cores.
     is_up = request.clock == "daemons" and not is_public(config)
     if not (minutes := config.minutes if is_up else request.minutes):
@@ -257,16 +258,15 @@ def _in_time(
     forecast = Forecast.of(plan)
     limit_s = 60 * minutes / (forecast.cores if request.is_processor_time else 1)
     if batch := smaller_batch(forecast, limit_s, given):
-        smaller = prepared(with_settings(config, batch), request.clock)
-        assert isinstance(smaller, LoadedPlan)
-        plan, forecast = smaller, Forecast.of(smaller)
+        plan = after_trial(plan, batch)
+        forecast = Forecast.of(plan)
     if is_up:
         values = fewer_scorings(plan, plan.limit_s, given, is_one_node=False)
     elif request.is_processor_time:
         values = length_in_processor_time(forecast, minutes, given)
     else:
         values = length_in_time(forecast, minutes, given, say)
-    plan = plan.retimed(values)
+    plan = after_trial(plan, values)
     return plan, replace(forecast, plan=plan), {*batch, *values}
 
 

@@ -41,7 +41,8 @@ def scoring_s(plan: LoadedPlan, *, is_one_node: bool) -> float:
     is_worker = is_one_node and plan.algorithm.has_coordinator
     if is_worker or not plan.scoring.can_score:
         return 0.0
-    earlier = (plan.rounds - 1) // plan.score_every if plan.score_every else 0
+    length = plan.length
+    earlier = (length.rounds - 1) // length.score_every if length.score_every else 0
     samples = (earlier + CLOSING_SCORINGS) * plan.config.score.samples
     return samples * sample_s(plan) / _at_once(plan, is_one_node)
 

@@ -136,6 +136,8 @@ class Outcome:
     """What decides the run's outcome; `None` if all nodes have ended alike, as in lockstep."""
     problems: Sequence[schema.Problem] = ()
     """The problems that the log does not show."""
+    planned: int | None = None
+    """The iterations that the run has aimed at in the end; `None`: those of its settings."""
 
 
 def summary(directory: RunDirectory, plan: Plan, outcome: Outcome) -> dict[str, Any]:
@@ -213,7 +215,8 @@ def summary(directory: RunDirectory, plan: Plan, outcome: Outcome) -> dict[str, 
 
 def _facts_of_all(plan: Plan, directory: RunDirectory, totals: Outcome) -> Facts:
     """Returns the facts of nodes that have ended alike, with what their guards have logged."""
-    facts = Facts(to_tables(plan.config), plan.honest)
+    planned = totals.planned or plan.config.iterations
+    facts = Facts(to_tables(plan.config) | {"iterations": planned}, plan.honest)
     reason = "interrupted" if totals.interrupted else "finished"
     stop = schema.NodeStopped(reason=reason, iterations=totals.iterations, rounds=totals.rounds)
     for node in plan.system.owners(plan.honest) if plan.algorithm.is_split else plan.honest:

@@ -36,7 +36,7 @@ def real(name, **settings):
 )
 def test_the_last_round_may_be_shorter(iterations, every, rounds):
     design = made_up(iterations=iterations, exchange_every=every)
-    assert (design.exchange_every, design.rounds) == (every, rounds)
+    assert (design.exchange_every, design.length.rounds) == (every, rounds)
 
 
 @pytest.mark.parametrize(
@@ -51,8 +51,8 @@ def test_the_last_round_may_be_shorter(iterations, every, rounds):
 )
 def test_scores_are_due_now_and_then_and_at_the_end(every, rounds, scored):
     design = made_up(iterations=10 * rounds, exchange_every=10, score=ScoreConfig(every=every))
-    assert [r for r in range(1, rounds + 1) if design.is_scored(r)] == scored
-    assert design.is_scored(rounds + 1), "rounds of a last step count on"
+    assert [r for r in range(1, rounds + 1) if design.length.is_scored(r)] == scored
+    assert design.length.is_scored(rounds + 1), "rounds of a last step count on"
 
 
 @pytest.mark.parametrize(

@@ -82,7 +82,7 @@ def test_the_forecast_counts_the_scores(sites, monkeypatch, every, is_one_node):
     monkeypatch.setattr(scoring_time, "sample_s", lambda _: 0.4)
     length = {"iterations": 100, "exchange_every": 10, "engine__threads": 2}
     plan = plan_of(sites, score__every=every, score__samples=10, **length)
-    scorings = sum(map(plan.is_scored, range(1, 10))) + scoring_time.CLOSING_SCORINGS
+    scorings = sum(map(plan.length.is_scored, range(1, 10))) + scoring_time.CLOSING_SCORINGS
     seconds = 10 + scorings * (1 if is_one_node else 2)
     assert f"about {seconds} s for 100" in " ".join(Forecast(plan, 0.1, is_one_node).lines())
 

@@ -22,7 +22,7 @@ def test_training_goes_on_while_the_disk_hangs(simulated, monkeypatch):
         append(file, lines)
 
     def on_round(simulation):
-        if simulation.round == simulation.plan.rounds:
+        if simulation.round == simulation.length.rounds:
             works.set()
 
     monkeypatch.setattr(LogFile, "append", hang)

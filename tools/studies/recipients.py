@@ -101,7 +101,7 @@ def in_gossip(plan: LoadedPlan, attacker: Attacker) -> dict[str, Tensor]:
     asks = {"G": attacker.by_decoder, "D": attacker.by_heads}
     scores = defaultdict[str, Tensor](lambda: torch.zeros(len(attacker.is_member)))
     with unrecorded(Overheard, plan) as run:
-        for number in range(plan.rounds):
+        for number in range(plan.length.rounds):
             before = {net: rows.clone() for net, rows in run.cohort.vectors.items()}
             run._play_round()
             for net, ask in asks.items() if number % _ASKED_EVERY == 0 else ():
@@ -132,7 +132,7 @@ def in_md_gan(plan: LoadedPlan, attacker: Attacker) -> dict[str, Tensor]:
             return learn(feedback)
 
         run._coordinator.learn = overhear
-        for _ in range(plan.rounds):
+        for _ in range(plan.length.rounds):
             run._play_round()
         generator_P = run._row_1E[0, : plan.model.generator.size]
     pulls = details_of(sums[1:].mean(0) - sums[0])[attacker.real.labels_B]

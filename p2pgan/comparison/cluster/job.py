@@ -182,8 +182,7 @@ def _requeue(simulation: Simulation) -> None:
 
     The job trains on instead if Slurm refuses, or if its next start would get no further.
     """
-    plan = simulation.plan
-    if plan.config.engine.resumable and simulation.round < plan.rounds:
+    if simulation.plan.config.engine.resumable and simulation.round < simulation.length.rounds:
         simulation.checkpoint()  # Slurm leaves a requeued job little time
         # The plain id of an array's last job stands for the whole array.
         array, index = map(os.environ.get, ("SLURM_ARRAY_JOB_ID", "SLURM_ARRAY_TASK_ID"))

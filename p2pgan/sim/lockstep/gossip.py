@@ -563,7 +563,7 @@ class Lockstep(Simulation):
 
     def _train(self, trained: Sequence[int]) -> Losses:
         """Trains the nodes with indices `trained` for a round; returns this process's losses."""
-        left = self.plan.config.iterations - self.iterations
+        left = self.length.iterations - self.iterations
         iterations = min(self.plan.exchange_every, left)
         idle = {self._index[node] for node in self.plan.idle}
         losses = self.cohort.train(iterations, self._places(i for i in trained if i not in idle))

@@ -377,7 +377,7 @@ class MdGanLockstep(Simulation):
 
     def _play_round(self) -> None:
         config, before = self.plan.config, self.costs
-        left = min(self.plan.exchange_every, config.iterations - self.iterations)
+        left = min(self.plan.exchange_every, self.length.iterations - self.iterations)
         threads = threads_of_calls(
             self.plan.model,
             self._data.batch * self.parties.discriminators,
@@ -398,7 +398,7 @@ class MdGanLockstep(Simulation):
             self.round += 1
             with self._timed("log_s"):
                 self._record_round(self.costs.train_s - before.train_s)
-            if config.md.moves and self.iterations < config.iterations:
+            if config.md.moves and self.iterations < self.length.iterations:
                 with self._timed("exchange_s"):
                     self._move()
         with self._timed("log_s"):
@@ -509,12 +509,14 @@ class MdGanLockstep(Simulation):
 
     def _until_fault(self) -> int:
         every = self.plan.config.coordinator.lose_every
-        return every - self.iterations % every if every else self.plan.config.iterations
+        return every - self.iterations % every if every else self.length.iterations
 
     def _is_fault_due(self) -> bool:
         config = self.plan.config
         every = config.coordinator.lose_every
-        return every > 0 and self.iterations % every == 0 and self.iterations < config.iterations
+        return (
+            every > 0 and self.iterations % every == 0 and self.iterations < self.length.iterations
+        )
 
     def _remind(self) -> None:
         if weight := self.plan.config.judges.reminding:

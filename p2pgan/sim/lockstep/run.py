@@ -157,7 +157,7 @@ def book_next_round(simulation: Simulation) -> None:
     """Records the next round's steps before they run. Raises `CheckpointError` if that fails."""
     plan = simulation.plan
     if has_secrets(plan.config) and not plan.price.is_once:
-        steps = min(simulation.iterations + plan.exchange_every, plan.config.iterations)
+        steps = min(simulation.iterations + plan.exchange_every, simulation.length.iterations)
         content = msgspec.json.encode(simulation.repeated + steps)
         write_atomic(simulation.directory.path / _NAME, content, CheckpointError)
 
@@ -413,6 +413,7 @@ class _Run:
             costs=simulation.costs,
             epsilon=simulation.epsilon,
             kinds=simulation.kinds,
+            planned=simulation.length.iterations,
             problems=[
                 *(Problem(code="ended_early", text=text) for text in _early_ends(simulation)),
                 *(Problem(code="apart", nodes=[node]) for node in simulation._apart),
@@ -438,7 +439,7 @@ def _early_ends(simulation: Simulation) -> Iterator[str]:
     if simulation.is_diverged:
         iterations = count_text(simulation.iterations, "iteration")
         yield f"stopped after {iterations}, because no generator is finite"
-    if simulation.patience.is_over and simulation.round < simulation.plan.rounds:
+    if simulation.patience.is_over and simulation.round < simulation.length.rounds:
         waited = count_text(simulation.patience.waited, "score")
         title = titles_of(simulation.plan.scorer_name)["fid"]
         yield f"ended early: {waited} without a lower mean {title}"
@@ -499,7 +500,7 @@ def _is_whole(simulation: Simulation) -> bool:
     """Returns whether all rounds are done and no final measurement, vote or averaging follows."""
     plan = simulation.plan
     more = plan.config.score.final_samples or plan.config.final != "none"
-    return simulation.round == plan.rounds and not more
+    return simulation.round == simulation.length.rounds and not more
 
 
 def _check_draw(plan: LoadedPlan) -> None:

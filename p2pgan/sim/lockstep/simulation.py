@@ -95,6 +95,8 @@ class Simulation(ABC):
     """Called between two rounds when `state` should be saved."""
 
     def __post_init__(self) -> None:
+        self.length = self.plan.length
+        """The planned length, as far as a time limit has not corrected it."""
         self.patience = Patience(self.plan.config.score.patience)
         self._is_resumed = self.is_diverged = False
 
@@ -126,8 +128,8 @@ class Simulation(ABC):
                     if node in self.plan.attackers:
                         self._record(attacks(self.plan.config), node)
             self._flush()  # a first round may be long
-        while self.round < self.plan.rounds and not self.patience.is_over:
-            if self.round == self.plan.rounds - 1:
+        while self.round < self.length.rounds and not self.patience.is_over:
+            if self.round == self.length.rounds - 1:
                 self.offer_state()
             self._play_round()
             if has_secrets(self.plan.config) and self.plan.price.is_once:
@@ -135,7 +137,7 @@ class Simulation(ABC):
             if self._has_diverged():  # the last checkpoint and the best networks stay as they are
                 self.score()
                 return self.on_round(self)
-            if self.plan.is_scored(self.round):
+            if self.length.is_scored(self.round):
                 self.score()
             if self.scored_round == self.round and self.scores:
                 self._keep_best()
@@ -162,7 +164,7 @@ class Simulation(ABC):
 
     def checkpoint(self) -> None:
         """Saves the networks, and the state to resume from, between two rounds."""
-        if self.round < self.plan.rounds and not (self.last_rounds or self.is_diverged):
+        if self.round < self.length.rounds and not (self.last_rounds or self.is_diverged):
             self.offer_state()  # first, so that saved networks always have a state to resume
             with self._timed("log_s"):
                 self._save()
@@ -186,17 +188,11 @@ class Simulation(ABC):
         except NotImplementedError:  # a subclass that shows no generator is taken to be sound
             return [torch.zeros(1)]
 
-    def replan(self, rounds: int, iterations: int | None = None) -> None:
-        """Changes the run's total length to `rounds`, and saves that in the run's settings file.
-
-        `rounds` must be more than the number of rounds already finished. A total of `iterations`
-        makes the last round a shorter one.
-        """
-        assert rounds > self.round
-        old = self.plan
-        self.plan = old.retimed({"iterations": iterations or rounds * old.exchange_every})
-        vars(self.plan)["scoring"] = old.scoring  # it keeps the statistics of real images
-        extending.store(self.plan.config, self.directory, ["iterations"])
+    def end_at(self, iterations: int) -> None:
+        """Gives the run another total length, beyond the finished rounds, and stores it."""
+        self.length = self.length._replace(iterations=iterations)
+        assert self.length.rounds > self.round
+        extending.store_values({"iterations": iterations}, self.directory)
 
     @property
     @abstractmethod
@@ -210,7 +206,7 @@ class Simulation(ABC):
         others (it may be shorter, for example), so a run that is extended later resumes from before
         it.
         """
-        if self.round < self.plan.rounds and not (self.last_rounds or self.is_diverged):
+        if self.round < self.length.rounds and not (self.last_rounds or self.is_diverged):
             with self._timed("log_s"):
                 self.on_state(self)
 
@@ -306,11 +302,11 @@ class Simulation(ABC):
     def _is_saved_now(self) -> bool:
         """Returns whether a checkpoint is due after this round. `save` handles the last round."""
         every = self.plan.config.engine.checkpoint_every
-        return every > 0 and self.round % every == 0 and self.round < self.plan.rounds
+        return every > 0 and self.round % every == 0 and self.round < self.length.rounds
 
     def _score_generator(self, vector_P: Tensor, node: str) -> Scores:
         plan, shared = self.plan, self.plan.scoring.shared_reference
-        is_result = self.round >= plan.rounds if plan.system.hubs else self.last_rounds > 0
+        is_result = self.round >= self.length.rounds if plan.system.hubs else self.last_rounds > 0
         return scores_for_log(plan, vector_P, node, shared, is_result=is_result)
 
     def _of_all_ranks(self, own: Sequence[Scores]) -> dict[str, Scores]:

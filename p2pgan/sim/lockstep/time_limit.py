@@ -27,7 +27,7 @@ class ProcessorLimit:
 
     def after_round(self, simulation: Simulation) -> None:
         done = simulation.iterations
-        left = simulation.plan.config.iterations - done
+        left = simulation.length.iterations - done
         if not self._limit.is_set or left <= 0:
             return
         busy_s, left_s = self._times_s(simulation)
@@ -37,8 +37,7 @@ class ProcessorLimit:
         if busy_s > before_s:
             fitting = max(1, round(left_s * (done - before) / (busy_s - before_s)))
             if abs(fitting - left) > _SLACK * left:
-                total = done + fitting
-                simulation.replan(-(-total // simulation.plan.exchange_every), total)
+                simulation.end_at(done + fitting)
 
     def _times_s(self, simulation: Simulation) -> tuple[float, float]:
         """Returns the seconds that the iterations have taken, and those left for more."""

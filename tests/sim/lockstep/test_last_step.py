@@ -195,7 +195,7 @@ def test_an_interrupt_amid_the_step_keeps_what_there_is(simulated, step):
 
 def test_a_diverged_node_takes_over_from_the_others(simulated):
     def diverge(simulation):
-        if simulation.round == simulation.plan.rounds and not simulation.last_rounds:
+        if simulation.round == simulation.length.rounds and not simulation.last_rounds:
             simulation.cohort.vectors["G"][1] = float("nan")
 
     final = simulated(algorithm="standalone", nodes=4, final="agree", on_round=diverge)

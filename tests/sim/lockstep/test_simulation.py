@@ -232,10 +232,10 @@ def test_a_runs_epsilon_is_the_largest_of_any_node(idle):
     assert run.epsilon == 3
 
 
-@pytest.mark.parametrize(("iterations", "total"), [(None, 60), (55, 55)])
-def test_a_new_length_is_followed_and_stored(idle, iterations, total):
+@pytest.mark.parametrize("total", [60, 55])
+def test_a_new_length_is_followed_and_stored(idle, total):
     run = idle()
     run.directory.run_toml.write_text("iterations = 40\n")
-    run.replan(6, iterations)
-    assert (run.plan.rounds, run.plan.config.iterations) == (6, total)
+    run.end_at(total)
+    assert (run.length.rounds, run.length.iterations) == (6, total)
     assert read_settings(run.directory.run_toml)["iterations"] == total

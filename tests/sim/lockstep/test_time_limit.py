@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from p2pgan.plan.length import Length
 from p2pgan.sim.lockstep.simulation import processor_s
 from p2pgan.sim.lockstep.time_limit import ProcessorLimit
 
@@ -16,19 +17,16 @@ class Rounds:
     """Stands in for a simulation whose iterations cost known seconds."""
 
     def __init__(self, iterations, every):
-        self.plan = SimpleNamespace(config=SimpleNamespace(), exchange_every=every)
-        self.plan.config.iterations = iterations
+        self.length = Length(iterations, every, 0, 1)
         self.costs, self.iterations, self.round = SimpleNamespace(processor_s=0.0), 0, 0
 
-    def replan(self, rounds, iterations):
-        every = self.plan.exchange_every
-        assert self.round < rounds
-        assert (rounds - 1) * every < iterations <= rounds * every
-        self.plan.config.iterations = iterations
+    def end_at(self, iterations):
+        self.length = self.length._replace(iterations=iterations)
+        assert self.round < self.length.rounds
 
     def play(self, limit, cost_s):
-        while left := self.plan.config.iterations - self.iterations:
-            count = min(left, self.plan.exchange_every)
+        while left := self.length.iterations - self.iterations:
+            count = min(left, self.length.exchange_every)
             self.costs.processor_s += sum(
                 map(cost_s, range(self.iterations, self.iterations + count))
             )
