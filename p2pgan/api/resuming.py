@@ -6,6 +6,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from msgspec import structs
 
+from p2pgan.config.presets import round_s_of, values_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, config_from, flat, keys, value_of
 from p2pgan.errors import ConfigError, DataError
@@ -114,6 +115,8 @@ def resumed(
         # One more round makes a finished run resumable. The time then decides its real length.
         minutes = config_from({"minutes": given.pop("minutes")}, at=at).minutes
         given["iterations"] = was.iterations + (was.exchange_every or 1)
+    if clock == "virtual" and "virtual" in given:
+        given["virtual"] = _without_preset(given["virtual"], was)
     config = resumed_config(directory, given, has_its_overlay=True)
     changed = {key for key in flat(given) if value_of(config, key) != value_of(was, key)}
     if fixed := sorted(changed - {*LENGTH, *ROUNDING, *FREE}):
@@ -153,6 +156,13 @@ def resumed(
     if clock == "virtual":
         notes.append("a run in virtual time resumes by replaying from its beginning")
     return Resumed(directory, config, clock, False, notes, minutes)
+
+
+def _without_preset(table: Mapping[str, Any], was: RunConfig) -> dict[str, Any]:
+    """Replaces a preset by the values that it has in the run, as only those are stored."""
+    preset = table.get("preset", "none")
+    values = values_of(preset, was.seed, was.virtual.iteration_s, round_s_of(was))
+    return {**values, **table, "preset": "none"}
 
 
 def _check_no_shorter(was: RunConfig, config: RunConfig, at: str) -> None:

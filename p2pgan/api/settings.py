@@ -484,7 +484,7 @@ class VirtualSettings(TypedDict, total=False):
     preset: Literal["none", "extreme", "random"]
     """A ready-made set of faults. `extreme`, as in the gossip-learning literature: half of all
     messages are lost, vectors are up to ten rounds late, and nodes come and go. `random`: every
-    fault gets a random rate, possibly 0. Keys with a non-default value override the preset.
+    fault gets a random rate, possibly 0. Keys that you set override the preset.
     """
     duration_s: float
     """Seconds after which all nodes are stopped; 0: they finish their iterations."""

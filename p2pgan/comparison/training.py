@@ -45,7 +45,7 @@ def prepared(planned: PlannedRun, data_dir: Path) -> LoadedPlan:
     if planned.cell.clock == "lockstep":
         plan = lockstep.prepared(planned.config, data_dir)
     else:
-        found = virtual.prepared(planned.config, data_dir)
+        found = virtual.prepared(planned.config, data_dir, given=planned.cell.defaults)
         assert isinstance(found, LoadedPlan), "a comparison trains networks"
         plan = found
         virtual.physics_of(plan, plan.system.with_hubs(plan.overlay))  # reads speeds and sessions

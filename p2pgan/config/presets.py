@@ -10,9 +10,9 @@ enough to show what one of them does alone, so each is left out of about half of
 """
 
 import math
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -104,31 +104,53 @@ SPEED_CLASSES: Final = "classes:0.3x10,0.4x1,0.3x0.1"
 """The thesis's classes (section 3.3.5), around the speed 1 to suit the rounds above."""
 
 
-def with_preset(config: RunConfig) -> RunConfig:
+def with_preset(config: RunConfig, given: Collection[str] = ()) -> RunConfig:
     """Returns the settings of a run in virtual time, with the keys that its preset stands for."""
+    virtual = resolved(config.virtual, config.seed, round_s_of(config), given)
+    return msgspec.structs.replace(config, virtual=virtual)
+
+
+def round_s_of(config: RunConfig) -> float:
+    """Returns the duration of a round on a machine of speed 1."""
     assert config.exchange_every is not None
-    round_s = config.exchange_every * config.virtual.iteration_s
-    return msgspec.structs.replace(config, virtual=resolved(config.virtual, config.seed, round_s))
+    return config.exchange_every * config.virtual.iteration_s
 
 
-def resolved(config: VirtualConfig, seed: int, round_s: float) -> VirtualConfig:
+def resolved(
+    config: VirtualConfig, seed: int, round_s: float, given: Collection[str] = ()
+) -> VirtualConfig:
     """Returns `config` with its `preset` expanded into individual fault and network settings.
 
-    Settings that differ from their default are kept. `round_s` is the duration of a round on a
-    machine of speed 1.
+    The dotted keys in `given` keep their values, as do all that differ from their default.
     """
-    defaults, given = (msgspec.structs.asdict(one) for one in (VirtualConfig(), config))
-    match config.preset:
-        case "extreme":
-            lengths_s = (SESSION_ROUNDS * round_s, ABSENT_ROUNDS * round_s)
-            sessions = f"lognormal:{lengths_s[0]:g},{EXTREME_SIGMA:g},{lengths_s[1]:g}"
-            chosen = {**EXTREME, "sessions": sessions}
-        case "random":
-            chosen = drawn(stream(seed, EVERYONE, "preset"), config.iteration_s)
-        case "none":
-            chosen = {}
-    kept = {key: value for key, value in given.items() if value != defaults[key]}
-    return VirtualConfig(**{**defaults, **chosen, **kept, "preset": "none"})
+    chosen = values_of(config.preset, seed, config.iteration_s, round_s)
+    open_ = {
+        name: value
+        for name, value in chosen.items()
+        if f"virtual.{name}" not in given and _is_default(config, name)
+    }
+    return msgspec.structs.replace(config, **open_, preset="none")
+
+
+def overruling(config: VirtualConfig, given: Collection[str]) -> dict[str, Any]:
+    """Returns the `given` settings beside a preset whose values do not show that they are given."""
+    names = () if config.preset == "none" else config.__struct_fields__
+    plain = {
+        f"virtual.{name}": getattr(config, name) for name in names if _is_default(config, name)
+    }
+    return {key: value for key, value in plain.items() if key in given}
+
+
+def _is_default(config: VirtualConfig, name: str) -> bool:
+    return bool(getattr(config, name) == getattr(VirtualConfig(), name))
+
+
+def values_of(preset: str, seed: int, iteration_s: float, round_s: float) -> dict[str, float | str]:
+    """Returns the values of the table `virtual` that a preset stands for."""
+    if preset == "extreme":
+        on_s, off_s = SESSION_ROUNDS * round_s, ABSENT_ROUNDS * round_s
+        return {**EXTREME, "sessions": f"lognormal:{on_s:g},{EXTREME_SIGMA:g},{off_s:g}"}
+    return drawn(stream(seed, EVERYONE, "preset"), iteration_s) if preset == "random" else {}
 
 
 def drawn(rng: np.random.Generator, iteration_s: float) -> dict[str, float | str]:

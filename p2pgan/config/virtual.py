@@ -105,7 +105,7 @@ class VirtualConfig(Table, frozen=True, kw_only=True):
     preset: Literal["none", "extreme", "random"] = "none"
     """A ready-made set of faults. `extreme`, as in the gossip-learning literature: half of all
     messages are lost, vectors are up to ten rounds late, and nodes come and go. `random`: every
-    fault gets a random rate, possibly 0. Keys with a non-default value override the preset.
+    fault gets a random rate, possibly 0. Keys that you set override the preset.
     """
     duration_s: Annotated[float, AMOUNT] = 0.0
     """Seconds after which all nodes are stopped; 0: they finish their iterations."""

@@ -1,6 +1,6 @@
 """All that a run's plan follows from: the settings as they were asked, and the facts."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from p2pgan.config.run import RunConfig
@@ -39,6 +39,8 @@ class Basis(NamedTuple):
     """The input of `settling.settled`. It is gathered once, as it takes reading the images."""
 
     asked: RunConfig
+    given: Collection[str]
+    """The keys that `virtual.preset` leaves alone even at their default values."""
     clock: Clock | None
     facts: RunFacts
     streams: Mapping[str, Stream]

@@ -8,7 +8,7 @@ what a user's model does with real examples (`task_trial.py`), and the machine's
 """
 
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -55,22 +55,26 @@ def basis_of(
     *,
     is_coordinator: bool = False,
     clock: Clock | None = None,
+    given: Collection[str] = (),
     stored: Sequence[Split] | None = None,
 ) -> Basis:
     """Checks the settings as they are asked, and reads the run's overlay and images."""
     asked = _checked(config, clock)
     facts = gathered(asked, data_dir, say, stored, is_coordinator=is_coordinator)
     is_task = model(asked.model or "").step == "own"
-    return Basis(asked, clock, facts, streams_of(asked, facts.overlay.nodes) if is_task else {})
+    streams = streams_of(asked, facts.overlay.nodes) if is_task else {}
+    return Basis(asked, given, clock, facts, streams)
 
 
 def settled(basis: Basis, placement: Placement = ON_CPU) -> LoadedPlan:
     """Resolves the settings by the facts, and returns the plan."""
-    asked, clock, facts, streams, code = basis
+    asked, given, clock, facts, streams, code = basis
     overlay, images = facts.overlay, facts.images
     shards = {node: training for node, (training, _) in images.sites.items()}
     config = _of_facts(asked, facts._replace(classes=code.classes) if code else facts)
     config, chosen, pair = _resolved(config, overlay, [*shards.values()], clock)
+    if clock == "virtual":
+        config = with_preset(config, given)
     if config.privacy.is_on and shards:
         config = _with_privacy(config, images.dataset, [*shards.values()])
     return plan_class(pair)(
@@ -153,7 +157,7 @@ def _resolved(
         _check_room(pair, len(overlay.nodes), chosen)
     if config.privacy.is_on:
         check_privacy(config, pair)
-    return with_preset(config) if clock == "virtual" else config, chosen, pair
+    return config, chosen, pair
 
 
 def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> TrainConfig:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from p2pgan.config.model_kind import model_kind
+from p2pgan.config.presets import overruling
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, with_settings
 from p2pgan.data.datasets import has_own, is_public
@@ -83,6 +84,14 @@ class Request:
     title: str = "this run"
     """What warnings call it."""
 
+    @property
+    def chosen_keys(self) -> Collection[str]:
+        """The `given` keys, without those that a stored run lists whether or not it chose them."""
+        if not self.sources.is_stored:
+            return self.given
+        stored = flat(self.sources.given()).keys() - flat(replace(self.sources, file=None).given())
+        return {*self.given} - stored
+
     @classmethod
     def of(cls, sources: Sources, clock: Clock, *beneath: Layer) -> Request:
         """Returns the request for all nodes. Settings `beneath` override only the defaults."""
@@ -148,7 +157,7 @@ def plan_run(
         check_open_length(config)
     tell = say if daemon else _of_images(config, briefing, is_timed=bool(minutes))
     with reading_progress(briefing or unheard):
-        plan = prepared(config, clock, tell, daemon)
+        plan = prepared(config, clock, tell, daemon, given=chosen.values)
     if line := request.sources.unread(config, clock):  # a refusal of the settings comes first
         say(line)
     if not isinstance(plan, LoadedPlan):
@@ -204,15 +213,24 @@ def choose_settings(request: Request, say: Say, *, fetches: bool = True) -> Reso
         chosen.override(
             overlay_properties(chosen.config, request.given, say), "the overlay states it"
         )
+        chosen.override(overruling(config.virtual, request.chosen_keys), "you have set it")
     if request.clock == "daemons" and not daemon:
         chosen.override(on_one_machine(config), "all nodes are on this machine")
     return chosen
 
 
 def prepared(
-    config: RunConfig, clock: Clock, say: Say = unheard, daemon: Daemon | None = None
+    config: RunConfig,
+    clock: Clock,
+    say: Say = unheard,
+    daemon: Daemon | None = None,
+    *,
+    given: Collection[str] = (),
 ) -> Plan:
-    """Reads the images of a run whose settings are chosen, and checks it against its clock."""
+    """Reads the images of a run whose settings are chosen, and checks it against its clock.
+
+    `virtual.preset` leaves the keys in `given` as they are.
+    """
     if daemon is not None:
         is_hub = daemon.node == COORDINATOR
         plan = prepare(config, data_dir(), say, is_coordinator=is_hub, clock=clock, _training=1)
@@ -222,7 +240,7 @@ def prepared(
     if clock == "virtual":
         from p2pgan.sim.virtual import run as virtual  # a run imports only its own simulator
 
-        return virtual.prepared(config, data_dir(), say)
+        return virtual.prepared(config, data_dir(), say, given)
     from p2pgan.sim.lockstep import run as lockstep
 
     return lockstep.prepared(config, data_dir(), clock, say)

@@ -10,7 +10,8 @@ from typer.testing import CliRunner
 
 from p2pgan.api.progress import STOPPING_ALL, virtual_progress
 from p2pgan.cli.simulate import simulate
-from p2pgan.errors import P2PGanError
+from p2pgan.config.toml import read_settings
+from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.sim.virtual import run as sim
 
 TINY = ["--clock", "virtual", "-n", "3", "-i", "40", "--exchange-every", "10", "--device", "cpu"]
@@ -102,6 +103,37 @@ def played_records(path):
     *played, last = (path / "events.jsonl").read_text().splitlines()
     assert json.loads(last)["kind"] == "run_outcome"
     return len(played)
+
+
+def with_faults(*settings):
+    return [word for one in settings for word in ("--set", f"virtual.{one}")]
+
+
+@pytest.mark.parametrize("trained", [MADE_UP, pytest.param(NETWORKS, marks=pytest.mark.slow)])
+def test_a_default_value_that_is_given_overrides_a_preset(app, tmp_path, trained):
+    run(app, *trained, *with_faults("preset=extreme", "loss=0"), "--out", "here")
+    stored = read_settings(tmp_path / "here" / "run.toml")["virtual"]
+    assert (stored["loss"], stored["delay_rounds"]) == (0, 10)
+
+
+def test_a_preset_overrides_the_plain_values_of_a_stored_run(app, tmp_path):
+    run(app, *MADE_UP, "--out", "first")
+    faults = with_faults("preset=extreme", "delay_rounds=0")
+    run(app, "--clock", "virtual", "--config", "first/run.toml", *faults, "--out", "second")
+    stored = read_settings(tmp_path / "second" / "run.toml")["virtual"]
+    assert (stored["loss"], stored["delay_rounds"]) == (0.5, 0)
+
+
+@pytest.mark.parametrize(("preset", "other"), [("extreme", "random"), ("random", "extreme")])
+def test_a_run_resumes_with_its_own_preset_and_no_other(app, tmp_path, preset, other):
+    faults = with_faults(f"preset={preset}", "loss=0")
+    run(app, *MADE_UP, *faults, "--out", "here")
+    again = ["--resume", "here", "-i", "50"]
+    error = CliRunner().invoke(app, [*again, *with_faults(f"preset={other}", "loss=0")]).exception
+    assert isinstance(error, ConfigError)
+    assert "`virtual" in str(error)
+    assert run(app, *again, *faults).exit_code == 0
+    assert read_settings(tmp_path / "here" / "run.toml")["iterations"] == 50
 
 
 @pytest.mark.slow

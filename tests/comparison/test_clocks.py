@@ -354,3 +354,12 @@ def test_training_refuses_a_setting_of_another_clock(tmp_path, setting):
     error = CliRunner().invoke(app, words).exception
     assert isinstance(error, ConfigError)
     assert setting.partition(".")[0] in str(error)
+
+
+@pytest.mark.slow
+def test_a_varied_default_value_overrides_a_preset(tmp_path):
+    virtual, vary = {"preset": "extreme"}, {"virtual.loss": [0, 0.1]}
+    axes = {"algorithms": ["gossip"], "nodes": [2], "seeds": [0], "vary": vary}
+    p2pgan.compare(clock="virtual", virtual=virtual, out=tmp_path / "out", **axes, **SMALL)
+    stored = [read_tables(path)["virtual"] for path in (tmp_path / "out").rglob("run.toml")]
+    assert sorted((one["loss"], one["delay_rounds"]) for one in stored) == [(0, 10), (0.1, 10)]

@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
@@ -161,10 +161,12 @@ def run_to_end(
     return Finished(directory=directory, summary=summary)
 
 
-def prepared(config: RunConfig | Plan, data_dir: Path, say: Say = unheard) -> Plan:
+def prepared(
+    config: RunConfig | Plan, data_dir: Path, say: Say = unheard, given: Collection[str] = ()
+) -> Plan:
     """Prepares `config` for a discrete-event simulation.
 
-    A plan is returned as it is.
+    A plan is returned as it is. `virtual.preset` leaves the keys in `given` as they are.
 
     Raises:
         P2PGanError: if it cannot run in virtual time.
@@ -173,9 +175,9 @@ def prepared(config: RunConfig | Plan, data_dir: Path, say: Say = unheard) -> Pl
         return config
     plan: Plan
     if config.virtual.train != "networks":
-        plan = stand_in(config)
+        plan = stand_in(config, given)
     else:
-        plan = prepare_all(config, data_dir, say, "virtual")
+        plan = prepare_all(config, data_dir, say, "virtual", given)
         check_own_draw(plan)
     if config.minutes and 0 < config.virtual.duration_s <= plan.limit_s:
         raise ConfigError(

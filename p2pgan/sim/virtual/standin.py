@@ -207,7 +207,7 @@ class StandInCohort:
         """Does nothing, since dummy training has no state to restore."""
 
 
-def stand_in(config: RunConfig) -> StandIn:
+def stand_in(config: RunConfig, given: Collection[str] = ()) -> StandIn:
     """Returns a run plan that needs no data and no real networks.
 
     Raises:
@@ -227,7 +227,7 @@ def stand_in(config: RunConfig) -> StandIn:
         device="cpu",
     )
     compatibility.check(resolved, "virtual", chosen)
-    plan = StandIn(with_preset(resolved), chosen, overlay, stand_in_model())
+    plan = StandIn(with_preset(resolved, given), chosen, overlay, stand_in_model())
     check_own_draw(plan)
     return plan
 
