@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from p2pgan.comparison.read import GridResults, Group, OverSeeds
+from p2pgan.comparison.read import Arm, GridResults, OverSeeds
 from p2pgan.config.scorers import WITHOUT_CLASSES
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.text.escaping import markdown_text, printable
@@ -33,38 +33,38 @@ def named_settings(comparison: GridResults) -> list[str]:
     return ["model"] if has_costs(comparison) and "model" not in comparison.manifest.vary else []
 
 
-def metric_text(group: Group, figure: str, put: Callable[[float], str] = number_text) -> str:
+def metric_text(arm: Arm, figure: str, put: Callable[[float], str] = number_text) -> str:
     """Formats a metric's median and range over seeds, and notes diverged or missing runs."""
     put = bytes_text if figure == "traffic.bytes_per_node" else put
     put = share_text if "copies" in figure else put
-    median = group.median(figure)
-    is_single = group.nodes == 1 or (
+    median = arm.median(figure)
+    is_single = arm.nodes == 1 or (
         # Such algorithms still have several discriminators, with a distance if they are alike.
-        group.algorithm in ONE_GENERATOR and (median is None or figure.endswith(".std"))
+        arm.algorithm in ONE_GENERATOR and (median is None or figure.endswith(".std"))
     )
-    if is_single and group.whole and figure.endswith(OF_SEVERAL):
+    if is_single and arm.whole and figure.endswith(OF_SEVERAL):
         return "-"
-    missing = len(group.rows) - len(group.whole)
+    missing = len(arm.rows) - len(arm.whole)
     # A healthy run lacks some metrics too, such as those of classes that the scorer does not know.
     absent = None if figure.startswith("quality.") else 0.0  # divergence skips that measurement
-    diverged = [row for row in group.rows if row.state == "diverged"]
+    diverged = [row for row in arm.rows if row.state == "diverged"]
     lost = sum(row.figures.get(figure, absent) is None for row in diverged)
     text = "" if median is None else median_text(median, put)
     if lost and not (median is None and not missing):
         text = f"{text}, {lost} diverged".removeprefix(", ")
     elif lost:
         text = "diverged"
-    if text or not missing or group.whole:
+    if text or not missing or arm.whole:
         return text or "-"
-    return "not finished" if group.has("interrupted") else "not run"
+    return "not finished" if arm.has("interrupted") else "not run"
 
 
-def counted(group: Group, figure: str) -> str:
+def counted(arm: Arm, figure: str) -> str:
     """Formats a metric's median and range over seeds, and counts unfinished or missing runs."""
-    parts = [metric_text(group, figure)]
+    parts = [metric_text(arm, figure)]
     for state, words in (("interrupted", "not finished"), ("missing", "not run")):
-        count = sum(row.state == state for row in group.rows)
-        if count and group.whole:
+        count = sum(row.state == state for row in arm.rows)
+        if count and arm.whole:
             parts.append(f"{count} {words}")
     return ", ".join(parts)
 

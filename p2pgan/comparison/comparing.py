@@ -132,8 +132,8 @@ _SCORING: Final = {
 _KEPT: Final = ("defaults", "score.final_samples")
 """Keys besides the tuned ones for which an existing comparison's values are the defaults."""
 
-Groups = dict[str, PlannedRun]
-"""One run for each group of runs that differ in their seed only, by `_group_of`."""
+Arms = dict[str, PlannedRun]
+"""One run for each arm of runs that differ in their seed only, by `_arm_of`."""
 
 
 def as_stored(
@@ -182,23 +182,23 @@ class Planner:
             grid = replace(grid, algorithms=Grid().algorithms)
         runs = plan(base, grid, self._default_algorithm)
         self._check_applied(runs, grid)
-        cells = {_group_of(cell): cell for cell in self._stored.cells}
-        new: Groups = {}
+        cells = {_arm_of(cell): cell for cell in self._stored.cells}
+        new: Arms = {}
         for run in runs:
-            if (group := _group_of(run.cell)) not in cells and group not in new:
-                new[group] = self._tuned(self._as_job(run), grid)
+            if (arm := _arm_of(run.cell)) not in cells and arm not in new:
+                new[arm] = self._tuned(self._as_job(run), grid)
         new, left_out = self._scored_alike(new), dict[str, str]()
         if makes_own_images(base) or grid.clock == "virtual":
             new, left_out = _possible(new, [*cells.values()], grid)
         self._check_effects(base, [*new.values()], grid)
         self._tell([*new.values()], grid, left_out, minutes)
-        for group, run in new.items():
-            cells[group] = self._timed(run, minutes).cell if minutes else run.cell
+        for arm, run in new.items():
+            cells[arm] = self._timed(run, minutes).cell if minutes else run.cell
         is_measured = minutes and not any(map(self._is_gpu_job, new.values()))
         if is_measured and self.say is not None and makes_own_images(base):
-            for line in shortness_lines(cells[group] for group in new):
+            for line in shortness_lines(cells[arm] for arm in new):
                 self.say(line)
-        runs = [self._like(run, cell) for run in runs if (cell := cells.get(_group_of(run.cell)))]
+        runs = [self._like(run, cell) for run in runs if (cell := cells.get(_arm_of(run.cell)))]
         return base, Design(grid, runs, self._given, left_out)
 
     @cached_property
@@ -304,7 +304,7 @@ class Planner:
             warn(line)
         return tuned
 
-    def _scored_alike(self, new: Groups) -> Groups:
+    def _scored_alike(self, new: Arms) -> Arms:
         """Gives all runs on a user's images the scoring of the stored ones, or else the best."""
         cells = self._stored.cells or [run.cell for run in new.values()]
         chosen = ("score.scorer", "score.all_sites")
@@ -320,8 +320,8 @@ class Planner:
             }
 
         return {
-            group: with_defaults(run, changes(run.cell)) if makes_own_images(run.config) else run
-            for group, run in new.items()
+            arm: with_defaults(run, changes(run.cell)) if makes_own_images(run.config) else run
+            for arm, run in new.items()
         }
 
     def _like(self, run: PlannedRun, known: Cell) -> PlannedRun:
@@ -352,7 +352,7 @@ class Planner:
                 self.say(length_line(new, len(grid.seeds), minutes))
 
 
-def _group_of(cell: Cell) -> str:
+def _arm_of(cell: Cell) -> str:
     """Returns the name of a run without its seed."""
     return cell.run.removesuffix(f"-s{cell.seed}")
 
@@ -400,25 +400,25 @@ def _check_effect(key: str, runs: Sequence[PlannedRun], grid: Grid) -> None:
         )
 
 
-def _possible(new: Groups, stored: Iterable[Cell], grid: Grid) -> tuple[Groups, dict[str, str]]:
+def _possible(new: Arms, stored: Iterable[Cell], grid: Grid) -> tuple[Arms, dict[str, str]]:
     """Returns the runs whose algorithm takes their settings, and why the others are left out.
 
     Raises:
         ConfigError: if that leaves no run for an algorithm or a value that the user has named.
     """
     errors: dict[str, ConfigError] = {}
-    for group, run in new.items():
+    for arm, run in new.items():
         config = with_model(run.config)
         try:
             compatibility.check(config, run.cell.clock)
         except ConfigError as error:
-            errors[group] = error
-    kept = {group: run for group, run in new.items() if group not in errors}
+            errors[arm] = error
+    kept = {arm: run for arm, run in new.items() if arm not in errors}
     cells = [*stored, *(run.cell for run in kept.values())]
     unnamed = WAYS if {*WAYS} <= {*grid.algorithms} else ()
     left_out = {}
-    for group, conflict in errors.items():
-        cell = new[group].cell
+    for arm, conflict in errors.items():
+        cell = new[arm].cell
         has_method = cell.name in (*unnamed, *(one.name for one in cells)) or cell.is_default
         has_values = all(any(v in one.vary.items() for one in cells) for v in cell.vary.items())
         if not (cells and has_method and has_values):

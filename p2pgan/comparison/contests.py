@@ -1,7 +1,7 @@
 """Decides which differences of a comparison are real and which method wins.
 
-A *contest* is among the groups along one axis of the grid. Its *leader* has the lowest FID of those
-that may win, and meets each other group in a t-test on the seeds that both have. A seed fixes the
+A *contest* is among the arms along one axis of the grid. Its *leader* has the lowest FID of those
+that may win, and meets each other arm in a t-test on the seeds that both have. A seed fixes the
 shards, the first weights and the latents of the scores, so pairing removes much of the chance.
 """
 
@@ -10,7 +10,7 @@ import statistics
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
-from p2pgan.comparison.read import GridResults, Group, RunResults
+from p2pgan.comparison.read import Arm, GridResults, RunResults
 from p2pgan.data.datasets import DATASETS
 from p2pgan.text.wording import figure_text
 
@@ -35,7 +35,7 @@ Flaw = Literal["", "copies", "diverged"]
 
 
 class FidGap(NamedTuple):
-    """How much higher a group's FID is than the leader's."""
+    """How much higher an arm's FID is than the leader's."""
 
     seeds: int
     """The number of seeds that both have."""
@@ -54,18 +54,18 @@ class FidGap(NamedTuple):
 
 
 class Contestant(NamedTuple):
-    """A group in a contest."""
+    """An arm in a contest."""
 
-    group: Group
+    arm: Arm
     name: str
     flaw: Flaw
     """Why it cannot win, whatever its FID."""
     gap: FidGap | None
-    """`None` for the leader, and for a group that has no seed in common with it."""
+    """`None` for the leader, and for an arm that has no seed in common with it."""
 
 
 class Contest(NamedTuple):
-    """The groups along one axis of a grid, with the leader first and the flawed ones last."""
+    """The arms along one axis of a grid, with the leader first and the flawed ones last."""
 
     among: Mapping[str, Any]
     """The values of the other axes."""
@@ -137,13 +137,12 @@ def lacks_tests(comparison: GridResults) -> bool:
     return bool(rows) and all(figures["uncertainty.margin"] is None for figures in rows)
 
 
-def flaw_of(group: Group) -> Flaw:
-    """Returns whether any run of a group has diverged, or copies its training images."""
-    if group.diverged:
+def flaw_of(arm: Arm) -> Flaw:
+    """Returns whether any run of an arm has diverged, or copies its training images."""
+    if arm.diverged:
         return "diverged"
     shares = (
-        (row.figures.get(COPIES), row.figures.get("quality.copies_limit.mean"))
-        for row in group.whole
+        (row.figures.get(COPIES), row.figures.get("quality.copies_limit.mean")) for row in arm.whole
     )
     return "copies" if any(one and limit and one > limit for one, limit in shares) else ""
 
@@ -151,7 +150,7 @@ def flaw_of(group: Group) -> Flaw:
 def contests(comparison: GridResults) -> list[Contest]:
     """Returns the contests among the methods, and among the values of each varied setting.
 
-    Numbers of nodes compete only if nothing else varies. Groups whose scores do not compare, such
+    Numbers of nodes compete only if nothing else varies. Arms whose scores do not compare, such
     as those of different scorers, never meet.
     """
     if lacks_tests(comparison):
@@ -160,11 +159,11 @@ def contests(comparison: GridResults) -> list[Contest]:
     for axes in (["method", *comparison.manifest.vary], ["nodes"]):
         for axis in axes:
             for among, named in _lines(comparison, axis):
-                names = {group.key: name for name, group in named.items()}
+                names = {arm.key: name for name, arm in named.items()}
                 found += [
-                    _contest(among, {names[one.key]: one for one in groups}, figure)
-                    for groups in scored_alike(named.values(), comparison)
-                    if len(groups) > 1
+                    _contest(among, {names[one.key]: one for one in arms}, figure)
+                    for arms in scored_alike(named.values(), comparison)
+                    if len(arms) > 1
                 ]
         if found:
             break
@@ -172,53 +171,53 @@ def contests(comparison: GridResults) -> list[Contest]:
 
 
 def winners(decided: Iterable[Contest]) -> set[object]:
-    """Returns the keys of the groups that win every contest in which they take part."""
+    """Returns the keys of the arms that win every contest in which they take part."""
     won: dict[object, bool] = {}
     for contest in decided:
         for entry in contest.entries:
-            won[entry.group.key] = won.get(entry.group.key, True) and entry is contest.winner
+            won[entry.arm.key] = won.get(entry.arm.key, True) and entry is contest.winner
     return {key for key, has_won in won.items() if has_won}
 
 
-def _lines(comparison: GridResults, axis: str) -> Iterator[tuple[dict[str, Any], dict[str, Group]]]:
-    """Yields each line of the grid along `axis`: what is fixed, and its finished groups by name.
+def _lines(comparison: GridResults, axis: str) -> Iterator[tuple[dict[str, Any], dict[str, Arm]]]:
+    """Yields each line of the grid along `axis`: what is fixed, and its finished arms by name.
 
-    A group that lacks an axis, as one node with all images lacks `nodes`, lies on all its lines.
+    An arm that lacks an axis, as one node with all images lacks `nodes`, lies on all its lines.
     """
     places = [
         ({"method": one.name, **({"nodes": one.nodes} if one.nodes > 1 else {}), **one.vary}, one)
-        for one in comparison.groups
+        for one in comparison.arms
         if one.whole
     ]
-    places = [(place, group) for place, group in places if axis in place]
+    places = [(place, arm) for place, arm in places if axis in place]
     rests = [{key: value for key, value in place.items() if key != axis} for place, _ in places]
     lines = [rest for rest in rests if not any(_is_part(rest, o) and rest != o for o in rests)]
     for among in {repr(line): line for line in lines}.values():
         on_it = (one for one, rest in zip(places, rests, strict=True) if _is_part(rest, among))
         label = "{}" if axis == "method" else f"{axis}={{}}"
-        yield among, {label.format(place[axis]): group for place, group in on_it}
+        yield among, {label.format(place[axis]): arm for place, arm in on_it}
 
 
 def _is_part(some: Mapping[str, Any], whole: Mapping[str, Any]) -> bool:
     return all(key in whole and whole[key] == value for key, value in some.items())
 
 
-def scored_alike(groups: Iterable[Group], comparison: GridResults) -> list[list[Group]]:
-    """Divides finished groups into those whose FIDs compare.
+def scored_alike(arms: Iterable[Arm], comparison: GridResults) -> list[list[Arm]]:
+    """Divides finished arms into those whose FIDs compare.
 
-    A seed chooses a user's test images, so only runs with the same seed can tell groups apart.
+    A seed chooses a user's test images, so only runs with the same seed can tell arms apart.
     """
-    classes: list[tuple[dict[int, object], list[Group]]] = []
-    for group in groups:
-        scored = (row for row in group.whole if row.state != "diverged")
+    classes: list[tuple[dict[int, object], list[Arm]]] = []
+    for arm in arms:
+        scored = (row for row in arm.whole if row.state != "diverged")
         own = {row.cell.seed: _yardstick(row, comparison) for row in scored}
         for known, members in classes:
             if all(own[seed] == known[seed] for seed in own.keys() & known.keys()):
                 known.update(own)
-                members.append(group)
+                members.append(arm)
                 break
         else:
-            classes.append((own, [group]))
+            classes.append((own, [arm]))
     return [members for _, members in classes]
 
 
@@ -232,25 +231,21 @@ def _yardstick(row: RunResults, comparison: GridResults) -> object:
     return dataset, scorer, samples, None if dataset in DATASETS else figure_text(real)
 
 
-def _contest(among: Mapping[str, Any], groups: Mapping[str, Group], figure: str) -> Contest:
+def _contest(among: Mapping[str, Any], arms: Mapping[str, Arm], figure: str) -> Contest:
     fids = {
         name: {
-            row.cell.seed: fid
-            for row in group.whole
-            if (fid := row.figures.get(figure)) is not None
+            row.cell.seed: fid for row in arm.whole if (fid := row.figures.get(figure)) is not None
         }
-        for name, group in groups.items()
+        for name, arm in arms.items()
     }
     is_positive = all(fid > 0 for one in fids.values() for fid in one.values())
     mean = statistics.geometric_mean if is_positive else statistics.fmean
 
     def place(name: str) -> tuple[bool, float]:
-        return bool(flaw_of(groups[name])), mean(fids[name].values()) if fids[name] else math.inf
+        return bool(flaw_of(arms[name])), mean(fids[name].values()) if fids[name] else math.inf
 
-    leader, *others = sorted(groups, key=place)
-    pairs = math.comb(len(groups), 2)  # chance has picked the leader, so any pair could have met
+    leader, *others = sorted(arms, key=place)
+    pairs = math.comb(len(arms), 2)  # chance has picked the leader, so any pair could have met
     gaps = {name: paired(fids[leader], fids[name], pairs) for name in others}
     names = (leader, *others)
-    return Contest(
-        among, [Contestant(groups[n], n, flaw_of(groups[n]), gaps.get(n)) for n in names]
-    )
+    return Contest(among, [Contestant(arms[n], n, flaw_of(arms[n]), gaps.get(n)) for n in names])

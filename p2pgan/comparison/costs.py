@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from p2pgan.comparison.curves import Curves, Point, RunCurve
-from p2pgan.comparison.read import GridResults, Group, fits
+from p2pgan.comparison.read import Arm, GridResults, fits
 from p2pgan.config.scorers import worded
 
 FACTORS = (2.0, 1.3)
@@ -35,16 +35,16 @@ class Cost(msgspec.Struct, frozen=True, kw_only=True):
     """The iterations per node, for each run that reached the target."""
 
 
-def goal_of(groups: Iterable[Group], curves: Curves) -> float | None:
+def goal_of(arms: Iterable[Arm], curves: Curves) -> float | None:
     """Returns the final FID of the centralized baseline, as the median over seeds.
 
-    Returns `None` if `groups` has no centralized run with a FID.
+    Returns `None` if `arms` has no centralized run with a FID.
     """
     last = [
         fids[-1]
-        for group in groups
-        if group.name == CENTRALISED
-        for curve in curves[group.key]
+        for arm in arms
+        if arm.name == CENTRALISED
+        for curve in curves[arm.key]
         if (fids := [point.fid for point in curve.points if point.fid is not None])
     ]
     return statistics.median(last) if last else None
@@ -77,25 +77,25 @@ def costs_document(comparison: GridResults, curves: Curves) -> list[dict[str, An
     """Returns the bytes and iterations each method needs to reach the target FIDs, for JSON."""
     return [
         {
-            "method": group.name,
-            "nodes": group.nodes,
-            "vary": dict(group.vary),
+            "method": arm.name,
+            "nodes": arm.nodes,
+            "vary": dict(arm.vary),
             f"centralised_{comparison.column('fid')}": goal,
             "costs": worded(msgspec.to_builtins(costs), comparison.scorer),
         }
-        for group, goal, costs in rated_groups(comparison, curves)
+        for arm, goal, costs in rated_arms(comparison, curves)
     ]
 
 
-def rated_groups(
+def rated_arms(
     comparison: GridResults, curves: Curves
-) -> Iterator[tuple[Group, float, Sequence[Cost]]]:
+) -> Iterator[tuple[Arm, float, Sequence[Cost]]]:
     """Yields `(runs of one method, centralized FID, costs)` for each method with several nodes.
 
     The costs are the bytes and iterations needed to come close to that centralized FID.
     """
-    groups = comparison.groups
-    for group in groups:
-        goal = goal_of((other for other in groups if fits(other.vary, group.vary)), curves)
-        if goal is not None and group.nodes > 1 and curves[group.key]:
-            yield group, goal, costs_of(curves[group.key], goal)
+    arms = comparison.arms
+    for arm in arms:
+        goal = goal_of((other for other in arms if fits(other.vary, arm.vary)), curves)
+        if goal is not None and arm.nodes > 1 and curves[arm.key]:
+            yield arm, goal, costs_of(curves[arm.key], goal)

@@ -73,7 +73,7 @@ _END = sys.maxsize
 MEGA = 10**6
 
 Curves = Mapping[str, Sequence[RunCurve]]
-"""The curves of each group's completed runs, by `Group.key`."""
+"""The curves of each arm's completed runs, by `Arm.key`."""
 
 
 class _Payload:

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 from p2pgan.comparison.cells import aligned_table, value_text
 from p2pgan.comparison.directory import Clock, ComparisonDirectory, decides_runs
 from p2pgan.comparison.grid import AXES, irrelevant
-from p2pgan.comparison.read import GridResults, Group, placeless
+from p2pgan.comparison.read import Arm, GridResults, placeless
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys, value_of
 from p2pgan.errors import ConfigError
@@ -23,37 +23,37 @@ _LISTED_MAX: Final = 3
 
 
 class DifferingValues(NamedTuple):
-    """The values that a group of runs has for the settings in which the groups differ."""
+    """The values that an arm of runs has for the settings in which the arms differ."""
 
-    group: Group
+    arm: Arm
     settings: dict[str, Any]
     """The values by dotted key, without the keys that the algorithm does not read."""
 
     def to_dict(self) -> dict[str, Any]:
-        group = self.group
-        names = {"method": group.name, "nodes": group.nodes, "vary": dict(group.vary)}
+        arm = self.arm
+        names = {"method": arm.name, "nodes": arm.nodes, "vary": dict(arm.vary)}
         return {**names, "settings": self.settings}
 
 
 def differences_of(
     comparison: GridResults, directory: ComparisonDirectory
 ) -> list[DifferingValues]:
-    """Returns the settings that differ besides the axes, for each group that has a readable run."""
+    """Returns the settings that differ besides the axes, for each arm that has a readable run."""
     manifest, found = comparison.manifest, []
     axes = {*AXES, *manifest.vary, *(_OF_TIME if manifest.minutes else ())}
-    for group in comparison.groups:
-        for row in group.whole[:1]:
+    for arm in comparison.arms:
+        for row in arm.whole[:1]:
             with suppress(ConfigError):  # the results report a damaged run
                 config = stored_config(directory.run(row.cell))
-                found.append(DifferingValues(group, _read_settings(config, axes, manifest.clock)))
+                found.append(DifferingValues(arm, _read_settings(config, axes, manifest.clock)))
     differing = [
         key
         for key in keys()
         if len({repr(one.settings[key]) for one in found if key in one.settings}) > 1
     ]
     return [
-        DifferingValues(group, {key: settings[key] for key in differing if key in settings})
-        for group, settings in found
+        DifferingValues(arm, {key: settings[key] for key in differing if key in settings})
+        for arm, settings in found
         if differing
     ]
 
@@ -91,7 +91,7 @@ def differences_text(differences: Sequence[DifferingValues]) -> str:
 
 def _name(one: DifferingValues, differences: Sequence[DifferingValues]) -> str:
     """Returns the method's name, and those of its axes along which its settings differ."""
-    own = [other for other in differences if other.group.name == one.group.name]
+    own = [other for other in differences if other.arm.name == one.arm.name]
 
     def matters(key: str) -> bool:
         rest = {name: value for name, value in _axes(one).items() if name != key}
@@ -102,11 +102,11 @@ def _name(one: DifferingValues, differences: Sequence[DifferingValues]) -> str:
     namesakes = (other for other in own if axes.items() <= _axes(other).items())
     if any(other.settings != one.settings for other in namesakes):  # axes that change together
         axes = _axes(one)
-    return ", ".join([one.group.name, *(f"{key}={value}" for key, value in axes.items())])
+    return ", ".join([one.arm.name, *(f"{key}={value}" for key, value in axes.items())])
 
 
 def _axes(one: DifferingValues) -> dict[str, Any]:
-    return {"nodes": one.group.nodes, **one.group.vary}
+    return {"nodes": one.arm.nodes, **one.arm.vary}
 
 
 def _text(settings: dict[str, Any], key: str) -> str:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from p2pgan.comparison.curves import Curves, RunCurve
 from p2pgan.comparison.directory import fitted
-from p2pgan.comparison.read import GridResults, Group, fits
+from p2pgan.comparison.read import Arm, GridResults, fits
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, marker, new_figure, publish
 from p2pgan.views.drawing.charts import Chart, Remark, Series
 from p2pgan.views.pictures import COLORS, NOTHING, from_zero, in_lines, logarithmic, stroke
@@ -81,13 +81,13 @@ class FigureInputs:
     curves: Curves
     folder: Path
 
-    def of(self, group: Group) -> Sequence[RunCurve]:
-        return self.curves[group.key]
+    def of(self, arm: Arm) -> Sequence[RunCurve]:
+        return self.curves[arm.key]
 
     @cached_property
     def colors(self) -> Mapping[str, str]:
         """The color of each algorithm and variant, by name."""
-        return colors_of({group.name: group.algorithm for group in self.comparison.groups})
+        return colors_of({arm.name: arm.algorithm for arm in self.comparison.arms})
 
     @property
     def sizes(self) -> list[int]:
@@ -96,15 +96,15 @@ class FigureInputs:
         sizes: list[int] = self.comparison.axis("nodes")
         return [nodes for nodes in sizes if nodes > 1] or sizes
 
-    def groups(self, nodes: int, combination: Mapping[str, Any]) -> list[Group]:
-        """Returns the groups of runs to plot for one node count and one choice of varied settings.
+    def arms(self, nodes: int, combination: Mapping[str, Any]) -> list[Arm]:
+        """Returns the arms of runs to plot for one node count and one choice of varied settings.
 
         Single-node baselines are included for every node count.
         """
         return [
-            group
-            for group in self.comparison.groups
-            if group.nodes in (1, nodes) and fits(group.vary, combination) and self.of(group)
+            arm
+            for arm in self.comparison.arms
+            if arm.nodes in (1, nodes) and fits(arm.vary, combination) and self.of(arm)
         ]
 
 
@@ -147,7 +147,7 @@ class Panel:
     """A chart, and what it needs to stand among others."""
 
     chart: Chart
-    groups: Sequence[Group] = ()
+    arms: Sequence[Arm] = ()
     """Its title names those of these that have diverged."""
     places: Sequence[float] = ()
     """If any, the horizontal axis is logarithmic and spans them."""
@@ -214,7 +214,7 @@ def published(drawn: FigureInputs, plot: Plot) -> Path:
 
 
 def _draw(panel: Panel, axes: Axes, heading: str) -> None:
-    diverged = ", ".join(dict.fromkeys(group.name for group in panel.groups if group.diverged))
+    diverged = ", ".join(dict.fromkeys(arm.name for arm in panel.arms if arm.diverged))
     has_remark = any(isinstance(line, Remark) for line in panel.chart.series)
     panel.chart.plot_bare(axes, "" if diverged or has_remark else NOTHING)
     title = "; ".join(filter(None, [heading, diverged and f"{DIVERGED}: {diverged}"]))

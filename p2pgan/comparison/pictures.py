@@ -29,7 +29,7 @@ from p2pgan.comparison.curves import (
     seconds,
 )
 from p2pgan.comparison.panels import DIVERGED, FEW, FigureInputs, Panel, Plot, published, series_of
-from p2pgan.comparison.read import FinalRecord, GridResults, Group
+from p2pgan.comparison.read import Arm, FinalRecord, GridResults
 from p2pgan.paper import INK, short, styled
 from p2pgan.views.drawing.charts import (
     Backdrop,
@@ -115,14 +115,14 @@ def _scores(
     """
 
     def panel(nodes: int, score: Score) -> Panel:
-        groups: dict[str, Group] = {}
+        arms: dict[str, Arm] = {}
         lines: list[Series] = []
         for value, style in zip(values, STYLES, strict=False):
-            for group in drawn.groups(nodes, {**combination, key: value}):
-                if group.key not in groups:  # once, if it ignores the setting
-                    groups[group.key] = group
-                    lines += _curve(drawn, group, attrgetter(score), style)
-        return Panel(_chart("iterations", lines, score), [*groups.values()])
+            for arm in drawn.arms(nodes, {**combination, key: value}):
+                if arm.key not in arms:  # once, if it ignores the setting
+                    arms[arm.key] = arm
+                    lines += _curve(drawn, arm, attrgetter(score), style)
+        return Panel(_chart("iterations", lines, score), [*arms.values()])
 
     title = "MS (higher is better) and " if _MS in _shown(drawn) else ""
     title += f"FID (lower is better){key and f' by {key}'}{_on_samples(drawn)}{_band(drawn)}"
@@ -134,16 +134,14 @@ def _scores(
 def _time(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot:
     """Plots FID against virtual time, and marks the faults that all runs have at one time."""
 
-    def panel(groups: Sequence[Group]) -> Panel:
-        lines = [
-            _of(drawn, Series, one, over_seeds(drawn.of(one), seconds, _fid)) for one in groups
-        ]
-        faults = [one.faults_s for group in groups if group.nodes > 1 for one in drawn.of(group)]
+    def panel(arms: Sequence[Arm]) -> Panel:
+        lines = [_of(drawn, Series, one, over_seeds(drawn.of(one), seconds, _fid)) for one in arms]
+        faults = [one.faults_s for arm in arms if arm.nodes > 1 for one in drawn.of(arm)]
         times = [(at, 0, 0, 0) for at in sorted(frozenset.intersection(*faults) if faults else ())]
         lines.append(Moments("a fault begins or ends", [*times], color=INK))
-        return Panel(_chart("virtual seconds", lines), groups)
+        return Panel(_chart("virtual seconds", lines), arms)
 
-    columns = {nodes: [panel(drawn.groups(nodes, combination))] for nodes in drawn.sizes}
+    columns = {nodes: [panel(drawn.arms(nodes, combination))] for nodes in drawn.sizes}
     title = f"FID against virtual time{_on_samples(drawn)}{_band(drawn)}"
     return Plot("time", title, combination, columns)
 
@@ -151,17 +149,17 @@ def _time(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot:
 def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot:
     """Plots a box per method of the nodes' final FID and MS (an Inception-style score)."""
 
-    def panel(groups: Sequence[Group], score: Score) -> Panel:
+    def panel(arms: Sequence[Arm], score: Score) -> Panel:
         lines: list[Series] = []
-        for x, group in enumerate(groups):
-            values = (value for curve in drawn.of(group) for value in curve.at_end[score].values())
-            box = Box(group.name, [(x, y, y, y) for y in values], color=drawn.colors[group.name])
-            lines += [box, *_if_diverged(drawn, group, x)]
-        names = [short(group.name, 32) if score == _FID else "" for group in groups]
+        for x, arm in enumerate(arms):
+            values = (value for curve in drawn.of(arm) for value in curve.at_end[score].values())
+            box = Box(arm.name, [(x, y, y, y) for y in values], color=drawn.colors[arm.name])
+            lines += [box, *_if_diverged(drawn, arm, x)]
+        names = [short(arm.name, 32) if score == _FID else "" for arm in arms]
         return Panel(_chart("", lines, score), names=names, rotation=35)
 
     columns = {
-        nodes: [panel(drawn.groups(nodes, combination), score) for score in _shown(drawn)]
+        nodes: [panel(drawn.arms(nodes, combination), score) for score in _shown(drawn)]
         for nodes in drawn.sizes
     }
     legend = "a dot: a node; box: quartiles; all seeds"
@@ -175,15 +173,15 @@ def _scaling(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None
 
     A single-node baseline is a horizontal line.
     """
-    groups = [group for group in drawn.comparison.of(combination) if drawn.of(group)]
-    if len({group.nodes for group in groups} - {1}) < 3:
+    arms = [arm for arm in drawn.comparison.of(combination) if drawn.of(arm)]
+    if len({arm.nodes for arm in arms} - {1}) < 3:
         return None
     lines = []
     for name in drawn.colors:
-        own = [group for group in groups if group.name == name]
-        if points := [point for group in own for point in _ends(drawn, group, group.nodes)]:
+        own = [arm for arm in arms if arm.name == name]
+        if points := [point for arm in own for point in _ends(drawn, arm, arm.nodes)]:
             lines.append(_of(drawn, Level if points[0].x == 1 else Bars, own[0], points))
-    panel = Panel(_chart("nodes", lines), groups, places=drawn.sizes, ticks=drawn.sizes)
+    panel = Panel(_chart("nodes", lines), arms, places=drawn.sizes, ticks=drawn.sizes)
     title = f"FID at the end by number of nodes{_on_samples(drawn, drawn.comparison.judged)}"
     title += _band(drawn, "bars")
     more_inches = 0.3 if len(drawn.colors) <= FEW else 1.0
@@ -197,23 +195,23 @@ def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | None
     centralized baseline.
     """
 
-    def panel(groups: Sequence[Group]) -> Panel:
+    def panel(arms: Sequence[Arm]) -> Panel:
         lines: list[Series] = []
         places: list[float] = []
-        for group, curves in zip(groups, map(drawn.of, groups), strict=True):
+        for arm, curves in zip(arms, map(drawn.of, arms), strict=True):
             after = after_last_step(curves, megabytes, _fid)
             last = [after] if after and after.x > 0 else []
             sent = [point for point in over_seeds(curves, megabytes, _fid_trained) if point.x > 0]
             if sent := [*sent, *last]:
-                lines += [_of(drawn, Series, group, sent), _of(drawn, LastStepMark, group, last)]
+                lines += [_of(drawn, Series, arm, sent), _of(drawn, LastStepMark, arm, last)]
             else:
-                lines.append(_of(drawn, Level, group, over_seeds(curves, iterations, _fid)[-1:]))
+                lines.append(_of(drawn, Level, arm, over_seeds(curves, iterations, _fid)[-1:]))
             places += [point.x for point in sent]
-        goal = goal_of(groups, drawn.curves)
+        goal = goal_of(arms, drawn.curves)
         chart = replace(_chart(_SENT, lines), levels={_GOAL: 2 * goal} if goal else {})
-        return Panel(chart, groups, places)
+        return Panel(chart, arms, places)
 
-    panels = {nodes: panel(drawn.groups(nodes, combination)) for nodes in drawn.sizes}
+    panels = {nodes: panel(drawn.arms(nodes, combination)) for nodes in drawn.sizes}
     if not any(one.places for one in panels.values()):
         return None
     title = f"FID against bytes sent{_on_samples(drawn)}{_band(drawn)}"
@@ -238,28 +236,28 @@ def _frontier(
     names = (*overlays, _ANY) if overlays else ()
     markers = {name: place for place, name in enumerate(names)}
 
-    def panel(groups: Sequence[Group]) -> Panel:
+    def panel(arms: Sequence[Arm]) -> Panel:
         lines: list[Series] = []
         points: list[SeedRange] = []
-        for group in groups:
-            scored = (curve for curve in drawn.of(group) if curve.points and curve.at_end["fid"])
+        for arm in arms:
+            scored = (curve for curve in drawn.of(arm) if curve.points and curve.at_end["fid"])
             sent = statistics.median([megabytes(curve.points[-1]) for curve in scored] or [0.0])
-            end = _ends(drawn, group, sent)
-            line = _of(drawn, Bars if sent > 0 else Level, group, end, style="")
-            mark = markers.get(group.vary.get("overlay", _ANY), line.marker)
+            end = _ends(drawn, arm, sent)
+            line = _of(drawn, Bars if sent > 0 else Level, arm, end, style="")
+            mark = markers.get(arm.vary.get("overlay", _ANY), line.marker)
             lines.append(replace(line, marker=mark))
             points += end if sent > 0 else []
         optimal = best((point.x, point.middle) for point in points)
         lines.append(Backdrop("", [(x, y, y, y) for x, y in optimal], color="#bbbbbb"))
-        return Panel(_chart(_SENT, lines), groups, [point.x for point in points])
+        return Panel(_chart(_SENT, lines), arms, [point.x for point in points])
 
-    panels = {nodes: panel(drawn.groups(nodes, combination)) for nodes in drawn.sizes}
+    panels = {nodes: panel(drawn.arms(nodes, combination)) for nodes in drawn.sizes}
     if all(len(one.places) < 2 for one in panels.values()):
         return None
     title = f"FID at the end against bytes sent{_on_samples(drawn, drawn.comparison.judged)}"
     title += f"{_band(drawn, 'bars')}; the line joins the Pareto-optimal methods"
     styles = _SILENT if _has_level(panels.values()) else {}
-    if all("overlay" in group.vary for one in panels.values() for group in one.groups):
+    if all("overlay" in arm.vary for one in panels.values() for arm in one.arms):
         markers.pop(_ANY, None)
     name = "frontier-of-overlays" if overlays else "frontier"
     columns = {nodes: [one] for nodes, one in panels.items()}
@@ -270,16 +268,16 @@ def _consensus(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | No
     """Plots the consensus distances of generators and discriminators against iterations."""
 
     def panel(nodes: int, name: str, value: Value) -> Panel:
-        groups = [group for group in drawn.groups(nodes, combination) if group.nodes > 1]
+        arms = [arm for arm in drawn.arms(nodes, combination) if arm.nodes > 1]
         lines: list[Series] = []
-        for group in groups:
-            seen = over_seeds(drawn.of(group), iterations, value)
-            lines += [_of(drawn, Series, group, part) for part in _above_zero(seen)]
-            lines += _curve(drawn, group, value)[1:]
+        for arm in arms:
+            seen = over_seeds(drawn.of(arm), iterations, value)
+            lines += [_of(drawn, Series, arm, part) for part in _above_zero(seen)]
+            lines += _curve(drawn, arm, value)[1:]
             if zeros := [point for point in seen if point.middle <= 0]:
                 before = sum(isinstance(line, Zeros) for line in lines)
-                lines.append(replace(_of(drawn, Zeros, group, zeros), marker=before))
-        return Panel(Chart("iterations", name, [*lines], log=True), groups)
+                lines.append(replace(_of(drawn, Zeros, arm, zeros), marker=before))
+        return Panel(Chart("iterations", name, [*lines], log=True), arms)
 
     is_single = drawn.comparison.scorer
     shown = {"distance": _g} if is_single else {"distance of G": _g, "distance of D": _d}
@@ -298,11 +296,11 @@ def _forgotten(drawn: FigureInputs, combination: Mapping[str, Any]) -> Plot | No
     Returns `None` if that was not measured.
     """
 
-    def panel(groups: Sequence[Group]) -> Panel:
-        lines = [one for group in groups for one in _curve(drawn, group, attrgetter("forgotten"))]
-        return Panel(Chart("iterations", "classes forgotten, %", [*lines], from_zero=True), groups)
+    def panel(arms: Sequence[Arm]) -> Panel:
+        lines = [one for arm in arms for one in _curve(drawn, arm, attrgetter("forgotten"))]
+        return Panel(Chart("iterations", "classes forgotten, %", [*lines], from_zero=True), arms)
 
-    columns = {nodes: [panel(drawn.groups(nodes, combination))] for nodes in drawn.sizes}
+    columns = {nodes: [panel(drawn.arms(nodes, combination))] for nodes in drawn.sizes}
     title = f"Classes that discriminators have forgotten, of all nodes{_band(drawn)}"
     plot = Plot("discriminators", title, combination, columns)
     return plot if plot.series else None
@@ -324,32 +322,32 @@ def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Plot | No
 
     A method that ignores the setting is a horizontal line.
     """
-    if not any(key in group.vary and drawn.of(group) for group in drawn.comparison.of(rest)):
+    if not any(key in arm.vary and drawn.of(arm) for arm in drawn.comparison.of(rest)):
         return None
     values = drawn.comparison.values(key)
     names = [short(str(value), 24) for value in values]
     is_crowded = max(len(str(value)) for value in values) * len(values) > 30
 
     def panel(nodes: int) -> Panel:
-        by_name: dict[str, list[tuple[int, Group]]] = {}
-        spared: list[Group] = []
+        by_name: dict[str, list[tuple[int, Arm]]] = {}
+        spared: list[Arm] = []
         for place, value in enumerate(values):
-            for group in drawn.groups(nodes, {**rest, key: value}):
-                if key in group.vary:
-                    by_name.setdefault(group.name, []).append((place, group))
+            for arm in drawn.arms(nodes, {**rest, key: value}):
+                if key in arm.vary:
+                    by_name.setdefault(arm.name, []).append((place, arm))
                 elif place == 0:
-                    spared.append(group)
-        lines = [_of(drawn, Level, group, _ends(drawn, group, 0)) for group in spared]
+                    spared.append(arm)
+        lines = [_of(drawn, Level, arm, _ends(drawn, arm, 0)) for arm in spared]
         for number, placed in enumerate(by_name.values()):
             aside = SIDE_STEP * (number - (len(by_name) - 1) / 2)
-            seen = [point for at, group in placed for point in _ends(drawn, group, at + aside)]
+            seen = [point for at, arm in placed for point in _ends(drawn, arm, at + aside)]
             lines.append(_of(drawn, Bars, placed[0][1], seen, "-" if _are_numbers(values) else ""))
-            lines += [one for at, group in placed for one in _if_diverged(drawn, group, at + aside)]
+            lines += [one for at, arm in placed for one in _if_diverged(drawn, arm, at + aside)]
         return Panel(_chart(key, lines), spared, names=names, rotation=25 * is_crowded)
 
     title = f"FID at the end by {key}{_on_samples(drawn, drawn.comparison.judged)}"
     title += _band(drawn, "bars")
-    if any(key not in group.vary for group in drawn.comparison.of(rest)):
+    if any(key not in arm.vary for arm in drawn.comparison.of(rest)):
         title += f"; dashed: methods without {key}"
     return Plot(f"by-{key}", title, rest, {nodes: [panel(nodes)] for nodes in drawn.sizes})
 
@@ -357,38 +355,38 @@ def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Plot | No
 def _of(
     drawn: FigureInputs,
     kind: type[Series],
-    group: Group,
+    arm: Arm,
     seen: Iterable[SeedRange],
     style: str = "-",
 ) -> Series:
-    """Returns a series in the color and with the marker of the group's method."""
-    color = drawn.colors[group.name]
+    """Returns a series in the color and with the marker of the arm's method."""
+    color = drawn.colors[arm.name]
     points = [(point.x, point.middle, point.low, point.high) for point in seen]
-    return kind(group.name, [*points], color=color, marker=series_of(color), style=style)
+    return kind(arm.name, [*points], color=color, marker=series_of(color), style=style)
 
 
-def _curve(drawn: FigureInputs, group: Group, y: Value, style: str = "-") -> list[Series]:
+def _curve(drawn: FigureInputs, arm: Arm, y: Value, style: str = "-") -> list[Series]:
     """Returns the line of a metric during training, and its diamond after the last step."""
-    after = after_last_step(drawn.of(group), iterations, y)
-    line = _of(drawn, Series, group, over_seeds(drawn.of(group), iterations, y), style)
-    return [line, _of(drawn, LastStepMark, group, [after] if after else [])]
+    after = after_last_step(drawn.of(arm), iterations, y)
+    line = _of(drawn, Series, arm, over_seeds(drawn.of(arm), iterations, y), style)
+    return [line, _of(drawn, LastStepMark, arm, [after] if after else [])]
 
 
-def _if_diverged(drawn: FigureInputs, group: Group, x: float) -> list[Series]:
-    remark = Remark(DIVERGED, [(x, 0, 0, 0)], color=drawn.colors[group.name])
-    return [remark] if group.diverged else []
+def _if_diverged(drawn: FigureInputs, arm: Arm, x: float) -> list[Series]:
+    remark = Remark(DIVERGED, [(x, 0, 0, 0)], color=drawn.colors[arm.name])
+    return [remark] if arm.diverged else []
 
 
 def _has_level(panels: Iterable[Panel]) -> bool:
     return any(isinstance(one, Level) and one.points for p in panels for one in p.chart.series)
 
 
-def _ends(drawn: FigureInputs, group: Group, x: float) -> list[SeedRange]:
-    """Returns the group's final FID (median and range over seeds) as a point to plot at `x`.
+def _ends(drawn: FigureInputs, arm: Arm, x: float) -> list[SeedRange]:
+    """Returns the arm's final FID (median and range over seeds) as a point to plot at `x`.
 
     The list has that one point, or is empty if no run has a final FID.
     """
-    median = group.median(f"{drawn.comparison.judged}.fid.mean")
+    median = arm.median(f"{drawn.comparison.judged}.fid.mean")
     if median is None:
         return []
     return [SeedRange(x=x, low=median.min, middle=median.median, high=median.max)]

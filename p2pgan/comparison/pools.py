@@ -4,7 +4,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from p2pgan.comparison.read import GridResults, Group, RunResults
+from p2pgan.comparison.read import Arm, GridResults, RunResults
 
 ALONE: Final = "standalone"
 
@@ -30,20 +30,20 @@ _SHARED: Final = (
 
 
 def with_pools(comparison: GridResults) -> GridResults:
-    """Returns the results with a further row after those of each group that trains alone."""
+    """Returns the results with a further row after those of each arm that trains alone."""
     rows: list[RunResults] = []
-    for group in comparison.groups:
-        rows += group.rows
-        if group.algorithm == ALONE and any("together.fid" in row.figures for row in group.rows):
-            rows += map(_pool, group.rows)
+    for arm in comparison.arms:
+        rows += arm.rows
+        if arm.algorithm == ALONE and any("together.fid" in row.figures for row in arm.rows):
+            rows += map(_pool, arm.rows)
     if len(rows) == len(comparison.rows):
         return comparison
     manifest = replace(comparison.manifest, cells=tuple(row.cell for row in rows))
     return GridResults(manifest=manifest, rows=tuple(rows))
 
 
-def is_pool(group: Group) -> bool:
-    return group.variant.endswith(_MARK)
+def is_pool(arm: Arm) -> bool:
+    return arm.variant.endswith(_MARK)
 
 
 def _pool(row: RunResults) -> RunResults:

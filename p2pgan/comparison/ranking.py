@@ -24,10 +24,10 @@ from p2pgan.comparison.contests import (
     lacks_tests,
     scored_alike,
 )
-from p2pgan.comparison.costs import FACTORS, Cost, rated_groups
+from p2pgan.comparison.costs import FACTORS, Cost, rated_arms
 from p2pgan.comparison.curves import Curves
 from p2pgan.comparison.pools import ALONE, is_pool, with_pools
-from p2pgan.comparison.read import SENT, VIRTUAL_S, GridResults, Group, median_of
+from p2pgan.comparison.read import SENT, VIRTUAL_S, Arm, GridResults, median_of
 from p2pgan.comparison.tables import REAL, markdown_table, varied_texts
 from p2pgan.text.escaping import markdown_code, markdown_text
 from p2pgan.text.wording import bytes_text, count_text, figure_text, number_text
@@ -75,7 +75,7 @@ def ranking_text(comparison: GridResults) -> str:
 
 class _Ranking:
     def __init__(self, comparison: GridResults) -> None:
-        self._comparison, self._groups = comparison, comparison.groups
+        self._comparison, self._arms = comparison, comparison.arms
         self._prefix = "quality." if comparison.judged == "quality" else ""
         self._keys = [key for key in comparison.manifest.vary if key != "model"]
         self._has_nodes = len({*comparison.axis("nodes")} - {1}) > 1
@@ -83,7 +83,7 @@ class _Ranking:
         own = _Column(comparison.ranked_title, "metric.mean", number_text)
         columns = (own, *_OF_TESTS, *_COSTS) if self._is_judged else _COSTS
         self._columns = [one for one in columns if self._path(one) in comparison.figures]
-        self._ways = sorted(self._groups, key=self._place) if self._is_judged else self._groups
+        self._ways = sorted(self._arms, key=self._place) if self._is_judged else self._arms
 
     def header(self) -> list[str]:
         axes = [*["nodes"] * self._has_nodes, *(f"`{key}`" for key in self._keys)]
@@ -91,17 +91,17 @@ class _Ranking:
 
     def rows(self) -> list[list[str]]:
         rows = []
-        for group in self._ways:
-            axes = [*[str(group.nodes)] * self._has_nodes, *varied_texts(group.vary, self._keys)]
-            cells = [self._text(group, column) for column in self._columns]
-            name = markdown_text(group.name) + " (default)" * group.is_default
-            if group.diverged and not self._is_judged:  # no column of scores says so
-                name += f", {group.diverged} diverged"
-            rows.append([name, *axes, _model_of(group), *cells])
+        for arm in self._ways:
+            axes = [*[str(arm.nodes)] * self._has_nodes, *varied_texts(arm.vary, self._keys)]
+            cells = [self._text(arm, column) for column in self._columns]
+            name = markdown_text(arm.name) + " (default)" * arm.is_default
+            if arm.diverged and not self._is_judged:  # no column of scores says so
+                name += f", {arm.diverged} diverged"
+            rows.append([name, *axes, _model_of(arm), *cells])
         blank, tested = [""] * (self._has_nodes + len(self._keys)), self._tested_alike()
-        for groups in tested:
-            models = ", ".join(dict.fromkeys(map(_model_of, groups)))
-            cells = [self._real_text(groups, column) for column in self._columns]
+        for arms in tested:
+            models = ", ".join(dict.fromkeys(map(_model_of, arms)))
+            cells = [self._real_text(arms, column) for column in self._columns]
             rows.append([REAL, *blank, f"as for {models}" if tested[1:] else "", *cells])
         return rows
 
@@ -117,7 +117,7 @@ class _Ranking:
                 f"{' or '.join(map(markdown_code, sorted(scorers)))}. "
                 "It is the mean over the nodes."
             )
-        if self._is_judged and any(flaw_of(group) == "copies" for group in self._groups):
+        if self._is_judged and any(flaw_of(arm) == "copies" for arm in self._arms):
             yield "A way that copies its training images comes last, whatever its FID."
         if "recall" in titles:
             yield "Recall is the share of the test images that look like some of the samples."
@@ -151,30 +151,30 @@ class _Ranking:
     def _path(self, column: _Column) -> str:
         return column.path.format(self._comparison.judged)
 
-    def _place(self, group: Group) -> tuple[bool, bool, float]:
-        median = group.median(self._comparison.ranked)
-        return median is None, flaw_of(group) == "copies", median.median if median else math.inf
+    def _place(self, arm: Arm) -> tuple[bool, bool, float]:
+        median = arm.median(self._comparison.ranked)
+        return median is None, flaw_of(arm) == "copies", median.median if median else math.inf
 
-    def _text(self, group: Group, column: _Column) -> str:
-        if column.put is bytes_text and (is_pool(group) or group.algorithm == _CENTRAL):
-            return "samples" if is_pool(group) else "all images"
-        return metric_text(group, self._path(column), column.put)
+    def _text(self, arm: Arm, column: _Column) -> str:
+        if column.put is bytes_text and (is_pool(arm) or arm.algorithm == _CENTRAL):
+            return "samples" if is_pool(arm) else "all images"
+        return metric_text(arm, self._path(column), column.put)
 
-    def _real_text(self, groups: Sequence[Group], column: _Column) -> str:
+    def _real_text(self, arms: Sequence[Arm], column: _Column) -> str:
         path = column.real.format(self._prefix)
-        median = median_of(row.figures.get(path) for group in groups for row in group.whole)
+        median = median_of(row.figures.get(path) for arm in arms for row in arm.whole)
         return "" if median is None else median_text(median, column.put)
 
-    def _tested_alike(self) -> list[list[Group]]:
-        """Divides the groups by the FID of real images, which scorer and test set decide."""
+    def _tested_alike(self) -> list[list[Arm]]:
+        """Divides the arms by the FID of real images, which scorer and test set decide."""
         path = _FID.real.format(self._prefix)
-        scored = (group for group in self._groups if self._is_judged and group.median(path))
+        scored = (arm for arm in self._arms if self._is_judged and arm.median(path))
         return scored_alike(scored, self._comparison)
 
 
-def _model_of(group: Group) -> str:
-    cell = group.rows[0].cell
-    names = (row.settings.get("model") for row in group.rows)
+def _model_of(arm: Arm) -> str:
+    cell = arm.rows[0].cell
+    names = (row.settings.get("model") for row in arm.rows)
     planned = cell.vary.get("model") or cell.defaults.get("model", "")
     return markdown_text(next(filter(None, names), planned))
 
@@ -236,8 +236,8 @@ def _table(comparison: GridResults, contest: Contest) -> str:
     rows = [
         [
             markdown_text(one.name),
-            metric_text(one.group, comparison.ranked),
-            *[metric_text(one.group, COPIES)] * has_copies,
+            metric_text(one.arm, comparison.ranked),
+            *[metric_text(one.arm, COPIES)] * has_copies,
             _gap_text(one.gap) if one.gap else "",
             _verdict(one) if place else _FLAWS.get(one.flaw, ""),
         ]
@@ -295,7 +295,7 @@ def costs_text(comparison: GridResults, curves: Curves) -> str:
 
     The targets are relative to the centralized baseline, so the text is empty without such a run.
     """
-    rated = list(rated_groups(comparison, curves))
+    rated = list(rated_arms(comparison, curves))
     if not rated:
         return ""
     keys = comparison.manifest.vary
@@ -304,12 +304,12 @@ def costs_text(comparison: GridResults, curves: Curves) -> str:
         header += [f"bytes per node until {factor:g} times", "iterations"]
     rows = [
         [
-            markdown_text(group.name),
-            str(group.nodes),
-            *varied_texts(group.vary, keys),
+            markdown_text(arm.name),
+            str(arm.nodes),
+            *varied_texts(arm.vary, keys),
             *_cells(costs),
         ]
-        for group, _, costs in rated
+        for arm, _, costs in rated
     ]
     goals = " or ".join(dict.fromkeys(number_text(goal) for _, goal, _ in rated))
     explanation = (

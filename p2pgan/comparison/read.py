@@ -161,8 +161,8 @@ def median_of(figures: Iterable[float | None]) -> OverSeeds | None:
     )
 
 
-class Group(msgspec.Struct, frozen=True, kw_only=True):
-    """Runs that differ in their seed only."""
+class Arm(msgspec.Struct, frozen=True, kw_only=True):
+    """One arm of the experiment: runs that differ in their seed only."""
 
     algorithm: str
     variant: str = ""
@@ -177,7 +177,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def key(self) -> str:
-        """A string that identifies the group."""
+        """A string that identifies the arm."""
         return repr((self.name, self.nodes, sorted(self.vary.items())))
 
     @property
@@ -196,7 +196,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
         return sum(row.state == "diverged" for row in self.rows)
 
     def has(self, state: State) -> bool:
-        """Returns whether any run of the group has this state."""
+        """Returns whether any run of the arm has this state."""
         return any(row.state == state for row in self.rows)
 
     def median(self, figure: str) -> OverSeeds | None:
@@ -276,21 +276,21 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
         return [path for path in TITLES if any(path in row.figures for row in self.rows)]
 
     @property
-    def groups(self) -> list[Group]:
-        """The runs, grouped so that those in a group differ only in their seed."""
-        groups: dict[tuple[str, int, str], list[RunResults]] = {}
+    def arms(self) -> list[Arm]:
+        """The runs, gathered into arms."""
+        arms: dict[tuple[str, int, str], list[RunResults]] = {}
         for row in self.rows:
             key = row.cell.name, row.cell.nodes, repr(sorted(row.cell.vary.items()))
-            groups.setdefault(key, []).append(row)
+            arms.setdefault(key, []).append(row)
         return [
-            Group(
+            Arm(
                 algorithm=rows[0].cell.algorithm,
                 variant=rows[0].cell.variant,
                 nodes=rows[0].cell.nodes,
                 vary=rows[0].cell.vary,
                 rows=tuple(rows),
             )
-            for rows in groups.values()
+            for rows in arms.values()
         ]
 
     @property
@@ -305,9 +305,9 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
                 differences.append(f"{name} {', '.join(parts)}")
         return differences
 
-    def of(self, combination: Mapping[str, Any]) -> list[Group]:
-        """Returns the groups of runs whose varied settings match the values in `combination`."""
-        return [group for group in self.groups if fits(group.vary, combination)]
+    def of(self, combination: Mapping[str, Any]) -> list[Arm]:
+        """Returns the arms of runs whose varied settings match the values in `combination`."""
+        return [arm for arm in self.arms if fits(arm.vary, combination)]
 
     def axis(self, name: Literal["name", "algorithm", "nodes", "seed"]) -> list[Any]:
         """Returns the distinct method names, algorithms, node counts or seeds of the runs.

@@ -14,7 +14,7 @@ from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.labels import labeled
 from p2pgan.comparison.pools import with_pools
 from p2pgan.comparison.ranking import contests_text, costs_text, ranking_text
-from p2pgan.comparison.read import FinalRecord, GridResults, Group, RunResults, read
+from p2pgan.comparison.read import Arm, FinalRecord, GridResults, RunResults, read
 from p2pgan.comparison.tables import omissions_text, overview, to_csv, to_document, to_markdown
 from p2pgan.config.scorers import FEW_TESTS
 from p2pgan.errors import P2PGanError, RecordError
@@ -124,27 +124,27 @@ class _Readable:
         """A message for each damaged run, by run name."""
         self.runs: dict[str, tuple[Run, RunCurve]] = {}
         """The readable runs and their curves, by run name."""
-        self.curves: dict[str, list[RunCurve]] = {group.key: [] for group in comparison.groups}
-        """The curves of each group, by `Group.key`."""
-        for group in comparison.groups:
-            for row in group.whole:
-                self._read(group, row, comparison.judged_by_node)
+        self.curves: dict[str, list[RunCurve]] = {arm.key: [] for arm in comparison.arms}
+        """The curves of each arm, by `Arm.key`."""
+        for arm in comparison.arms:
+            for row in arm.whole:
+                self._read(arm, row, comparison.judged_by_node)
         self.shown = labeled(comparison)
         """The results under the names that people read."""
-        renamed = zip(self.shown.groups, self.curves.values(), strict=True)
-        self.shown_curves = {group.key: curves for group, curves in renamed}
+        renamed = zip(self.shown.arms, self.curves.values(), strict=True)
+        self.shown_curves = {arm.key: curves for arm, curves in renamed}
 
-    def _read(self, group: Group, row: RunResults, judged: FinalRecord) -> None:
+    def _read(self, arm: Arm, row: RunResults, judged: FinalRecord) -> None:
         run = self._directory.run(row.cell)
         try:
-            curve = read_curve(run, group.nodes, judged)
+            curve = read_curve(run, arm.nodes, judged)
             if row.cell.clock != "virtual":  # where faults may end a run at any iteration
                 _check_whole(curve, row, str(run))
             opened = Run.open(run.path)
         except P2PGanError as error:
             self.leave_out(row, error)
             return
-        self.curves[group.key].append(curve)
+        self.curves[arm.key].append(curve)
         self.runs[row.cell.run] = opened, curve
 
     def leave_out(self, row: RunResults, error: P2PGanError) -> None:
@@ -181,11 +181,11 @@ def _draw_samples(
     comparison = readable.shown
     paths, counted = [], comparison.samples(comparison.judged_by_node)
     for combination in comparison.combinations():
-        groups = comparison.of(combination)
-        sizes = sorted({group.nodes for group in groups if group.nodes > 1} or {1})
+        arms = comparison.of(combination)
+        sizes = sorted({arm.nodes for arm in arms if arm.nodes > 1} or {1})
         for nodes in sizes:
-            of_size = [group for group in groups if group.nodes in (1, nodes) and group.whole]
-            found = [_samples(group.whole[0], readable, released) for group in of_size]
+            of_size = [arm for arm in arms if arm.nodes in (1, nodes) and arm.whole]
+            found = [_samples(arm.whole[0], readable, released) for arm in of_size]
             path = directory.figures / file_name(f"samples-n{nodes}", combination)
             if rows := dict(filter(None, found)):
                 on = f"; FID on {counted}" if counted else ""

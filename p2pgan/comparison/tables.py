@@ -24,7 +24,7 @@ from p2pgan.comparison.cells import (
 from p2pgan.comparison.contests import COPIES, lacks_tests
 from p2pgan.comparison.directory import decides_runs
 from p2pgan.comparison.pools import with_pools
-from p2pgan.comparison.read import SENT, TITLES, VIRTUAL_S, GridResults, Group, median_of
+from p2pgan.comparison.read import SENT, TITLES, VIRTUAL_S, Arm, GridResults, median_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, keys, merge, nested, value_of
 from p2pgan.mixing.algorithms import ALGORITHMS
@@ -88,25 +88,25 @@ def to_document(comparison: GridResults, **more: Any) -> str:
             "base": dict(comparison.manifest.base),
             "vary": {key: comparison.values(key) for key in comparison.manifest.vary},
             "judged_by": comparison.judged,
-            "cells": [_cell(group, comparison) for group in comparison.groups],
+            "cells": [_cell(arm, comparison) for arm in comparison.arms],
             **more,
         }
     )
 
 
-def _cell(group: Group, comparison: GridResults) -> dict[str, Any]:
+def _cell(arm: Arm, comparison: GridResults) -> dict[str, Any]:
     return {
-        "algorithm": group.algorithm,
-        "variant": group.variant or None,
-        "is_default": group.is_default,
-        "nodes": group.nodes,
-        "vary": dict(group.vary),
-        "finished": len(group.whole),
-        "diverged": group.diverged,
+        "algorithm": arm.algorithm,
+        "variant": arm.variant or None,
+        "is_default": arm.is_default,
+        "nodes": arm.nodes,
+        "vary": dict(arm.vary),
+        "finished": len(arm.whole),
+        "diverged": arm.diverged,
         "figures": {
             comparison.column(path): msgspec.to_builtins(median)
             for path in comparison.figures
-            if (median := group.median(path)) is not None
+            if (median := arm.median(path)) is not None
         },
         "runs": [
             {
@@ -115,7 +115,7 @@ def _cell(group: Group, comparison: GridResults) -> dict[str, Any]:
                 "state": row.state,
                 "figures": {comparison.column(path): value for path, value in row.figures.items()},
             }
-            for row in group.rows
+            for row in arm.rows
         ],
     }
 
@@ -144,14 +144,14 @@ def overview(comparison: GridResults, *, is_timed: bool = False) -> str:
     is_timed &= len(costs) == 1 and any(row.processor_s for row in comparison.rows)
     header = ["", *["nodes"] * has_sizes, *(f"`{key}`" for key in keys), *scores, *costs]
 
-    def cells(group: Group) -> list[str]:
-        spent = median_of(row.processor_s for row in group.whole)
+    def cells(arm: Arm) -> list[str]:
+        spent = median_of(row.processor_s for row in arm.whole)
         return [
-            markdown_text(group.name),
-            *[str(group.nodes)] * has_sizes,
-            *varied_texts(group.vary, keys),
-            *(_with_copies(group, path) for path in scores.values()),
-            *(metric_text(group, path) if group.whole else "" for path in costs.values()),
+            markdown_text(arm.name),
+            *[str(arm.nodes)] * has_sizes,
+            *varied_texts(arm.vary, keys),
+            *(_with_copies(arm, path) for path in scores.values()),
+            *(metric_text(arm, path) if arm.whole else "" for path in costs.values()),
             *[figure_text(spent.median) if spent else ""] * is_timed,
         ]
 
@@ -280,9 +280,9 @@ def _reading_words(comparison: GridResults) -> str:
         words += f" {', '.join(single)} has one generator, the coordinator's."
     if len(comparison.axis("seed")) > 1:
         words += " Of several seeds: the median (least to greatest)."
-        if any(group.whole and len(group.whole) % 2 == 0 for group in comparison.groups):
+        if any(arm.whole and len(arm.whole) % 2 == 0 for arm in comparison.arms):
             words += " Of an even number, the median is the mean of the two in the middle."
-    floor = [group.median(f"{comparison.real_prefix}fid") for group in comparison.groups]
+    floor = [arm.median(f"{comparison.real_prefix}fid") for arm in comparison.arms]
     real_fids = [median.median for median in floor if median is not None]
     if real_fids:
         fid = number_text(statistics.median(real_fids))
@@ -297,10 +297,10 @@ def _on_samples(comparison: GridResults) -> str:
     return f", on {samples}" if samples else ""
 
 
-def _with_copies(group: Group, figure: str) -> str:
+def _with_copies(arm: Arm, figure: str) -> str:
     """Formats a metric. An FID gets the share of copies beside it, if that was measured."""
-    copies = group.median(COPIES) if figure.endswith(".fid.mean") else None
-    return counted(group, figure) + (f"; {share_text(copies.median)} copies" if copies else "")
+    copies = arm.median(COPIES) if figure.endswith(".fid.mean") else None
+    return counted(arm, figure) + (f"; {share_text(copies.median)} copies" if copies else "")
 
 
 def _where(combination: Mapping[str, Any]) -> str:
@@ -318,10 +318,10 @@ def _full_table(comparison: GridResults) -> str:
     keys = comparison.manifest.vary
     header = ["algorithm", "nodes", *(f"`{key}`" for key in keys), "runs"]
     rows = []
-    for group in comparison.groups:
-        varied = varied_texts(group.vary, keys)
-        cells = [metric_text(group, path) for path in figures]
-        rows.append([markdown_text(group.name), str(group.nodes), *varied, _runs(group), *cells])
+    for arm in comparison.arms:
+        varied = varied_texts(arm.vary, keys)
+        cells = [metric_text(arm, path) for path in figures]
+        rows.append([markdown_text(arm.name), str(arm.nodes), *varied, _runs(arm), *cells])
     if f"{comparison.real_prefix}fid" in comparison.figures and not lacks_tests(comparison):
         samples = comparison.counts_of(f"{comparison.real_prefix}samples")
         label = f"{REAL} ({samples})" if samples else REAL
@@ -361,18 +361,18 @@ def _last_step(comparison: GridResults) -> Iterator[str]:
     keys = comparison.manifest.vary
     titles = {"fid": "FID", "ms": "MS"} if is_telling(comparison, "ms") else {"fid": "FID"}
     rows = []
-    for group in comparison.groups:
-        if group.median(f"final.after.{kind}.fid.mean") is None:
+    for arm in comparison.arms:
+        if arm.median(f"final.after.{kind}.fid.mean") is None:
             continue
         cells = [
-            metric_text(group, f"final.{when}.{kind}.{score}.{what}")
+            metric_text(arm, f"final.{when}.{kind}.{score}.{what}")
             for score in titles
             for what in ("mean", "std")
             for when in ("before", "after")
         ]
-        varied = varied_texts(group.vary, keys)
-        agreed = [metric_text(group, "final.rounds"), metric_text(group, "final.agreed")]
-        rows.append([markdown_text(group.name), str(group.nodes), *varied, *agreed, *cells])
+        varied = varied_texts(arm.vary, keys)
+        agreed = [metric_text(arm, "final.rounds"), metric_text(arm, "final.agreed")]
+        rows.append([markdown_text(arm.name), str(arm.nodes), *varied, *agreed, *cells])
     if not rows:
         return
     header = ["algorithm", "nodes", *(f"`{key}`" for key in keys), "rounds", "nodes that agree"]
@@ -391,37 +391,37 @@ def _side_by_side(comparison: GridResults, key: str) -> Iterator[str]:
     header = ["algorithm", "nodes", *(f"`{name}`" for name in others)]
     for figure in (*figures, "traffic.bytes_per_node"):
         rows = [
-            [markdown_text(group.name), str(group.nodes), *varied_texts(group.vary, others), *cells]
-            for group, cells in _rows_by(comparison, key, figure)
+            [markdown_text(arm.name), str(arm.nodes), *varied_texts(arm.vary, others), *cells]
+            for arm, cells in _rows_by(comparison, key, figure)
         ]
         yield f"{TITLES[figure]}:"
         yield markdown_table([*header, *map(value_text, comparison.values(key))], rows)
 
 
-def _rows_by(comparison: GridResults, key: str, figure: str) -> Iterator[tuple[Group, list[str]]]:
+def _rows_by(comparison: GridResults, key: str, figure: str) -> Iterator[tuple[Arm, list[str]]]:
     """Yields table rows that show the metric `figure` for each value of the setting `key`.
 
-    Each row is a pair: a group of runs that represents the row's other settings, and the cell
+    Each row is a pair: an arm of runs that represents the row's other settings, and the cell
     texts.
     """
     values = comparison.values(key)
-    for first in comparison.groups:
+    for first in comparison.arms:
         if key not in first.vary:
             cell = _with_copies(first, figure)
             yield first, [cell, *([SAME] * (len(values) - 1))]
             continue
-        alike = [group for group in comparison.groups if _differ_in(group, first, key)]
+        alike = [arm for arm in comparison.arms if _differ_in(arm, first, key)]
         if alike[0] == first:
-            by_value = {repr(group.vary[key]): _with_copies(group, figure) for group in alike}
+            by_value = {repr(arm.vary[key]): _with_copies(arm, figure) for arm in alike}
             yield first, [by_value.get(repr(value), "") for value in values]
 
 
-def _differ_in(group: Group, other: Group, key: str) -> bool:
-    """Returns whether two groups are equal except for `key`."""
+def _differ_in(arm: Arm, other: Arm, key: str) -> bool:
+    """Returns whether two arms are equal except for `key`."""
     return (
-        (group.name, group.nodes) == (other.name, other.nodes)
-        and group.vary.keys() == other.vary.keys()
-        and all(other.vary[name] == value for name, value in group.vary.items() if name != key)
+        (arm.name, arm.nodes) == (other.name, other.nodes)
+        and arm.vary.keys() == other.vary.keys()
+        and all(other.vary[name] == value for name, value in arm.vary.items() if name != key)
     )
 
 
@@ -430,10 +430,10 @@ def varied_texts(vary: Mapping[str, Any], keys: Sequence[str]) -> list[str]:
     return [value_text(vary[key]) if key in vary else "any" for key in keys]
 
 
-def _runs(group: Group) -> str:
-    whole = len(group.whole)
-    text = str(whole) if whole == len(group.rows) else f"{whole} of {len(group.rows)}"
-    return f"{text}, {group.diverged} diverged" if group.diverged else text
+def _runs(arm: Arm) -> str:
+    whole = len(arm.whole)
+    text = str(whole) if whole == len(arm.rows) else f"{whole} of {len(arm.rows)}"
+    return f"{text}, {arm.diverged} diverged" if arm.diverged else text
 
 
 def _listed(value: object) -> object:

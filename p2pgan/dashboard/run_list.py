@@ -19,7 +19,7 @@ from p2pgan.comparison.contests import COPIES, contests, winners
 from p2pgan.comparison.curves import Point, RunCurve, iterations, over_seeds, scorings, seconds
 from p2pgan.comparison.directory import RUNS, ComparisonDirectory, search
 from p2pgan.comparison.pools import is_pool, with_pools
-from p2pgan.comparison.read import Group, read
+from p2pgan.comparison.read import Arm, read
 from p2pgan.config.scorers import networks_of, scorer_of
 from p2pgan.dashboard.cards.glance import Glance, glance
 from p2pgan.dashboard.state.watched import Stamp, WatchedRun, edition_of, stamp_of
@@ -352,7 +352,7 @@ class Overview:
         best = winners(contests(pooled))
         groups = [
             _group(group, begun, comparison.judged) | {"is_winner": group.key in best}
-            for group in pooled.groups
+            for group in pooled.arms
         ]
         return {"groups": groups, "is_whole": is_whole}
 
@@ -397,7 +397,7 @@ def _points_of(run: WatchedRun) -> list[Point]:
     ]
 
 
-def _group(group: Group, begun: Mapping[str, _Entry], judged: str) -> dict[str, Any]:
+def _group(group: Arm, begun: Mapping[str, _Entry], judged: str) -> dict[str, Any]:
     entries = {row.cell.seed: begun.get(row.cell.run) for row in group.rows}
     return {
         "method": group.name,

@@ -94,9 +94,12 @@ def _uncommented(lines: Sequence[str], *, has_remarks: bool) -> Iterator[str]:
     """Yields the lines without comments. A line that continues a quoted cell stays whole."""
     is_in_cell = False
     for line in lines:
-        kept = line
-        if not is_in_cell:
-            kept = "" if is_comment(line) else _before(_REMARK, line) if has_remarks else line
+        if is_in_cell:
+            kept = line
+        elif is_comment(line):
+            kept = ""
+        else:
+            kept = _before(_REMARK, line) if has_remarks else line
         if '"' in kept:
             quoted = re.finditer(_QUOTED, '"' * is_in_cell + kept)
             is_in_cell = any(one["open"] is not None for one in quoted)

@@ -36,15 +36,15 @@ def runs(algorithm, fids, *, nodes=4, vary=None, copies=0.0, scorer="digits", mo
     ]
 
 
-def results(*groups):
-    rows = tuple(row for group in groups for row in group)
+def results(*arms):
+    rows = tuple(row for arm in arms for row in arm)
     vary = tuple(dict.fromkeys(key for row in rows for key in row.cell.vary))
     return GridResults(manifest=Manifest(cells=tuple(r.cell for r in rows), vary=vary), rows=rows)
 
 
-def judged(*groups):
+def judged(*arms):
     """Returns the winner of the only contest, and the text about it."""
-    comparison = with_pools(results(*groups))
+    comparison = with_pools(results(*arms))
     (contest,) = contests(comparison)
     return contest.to_dict()["winner"], contests_text(comparison, [contest])
 
@@ -187,7 +187,7 @@ def test_a_method_without_a_sound_rival_wins_nothing():
 def test_the_winner_of_a_grid_wins_along_every_axis():
     fids = {("gossip", 5): 10, ("gossip", 20): 20, ("fl-gan", 5): 100, ("fl-gan", 20): 200}
     grid = results(*(runs(a, [f, f], vary={"exchange_every": e}) for (a, e), f in fids.items()))
-    assert winners(contests(grid)) == {grid.groups[0].key}
+    assert winners(contests(grid)) == {grid.arms[0].key}
 
 
 def test_too_few_test_images_leave_only_the_costs():

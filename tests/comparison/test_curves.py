@@ -192,7 +192,7 @@ def several(comparison, add):
 
 
 def curves_of(comparison, gossip):
-    keys = {group.name: group.key for group in comparison.groups}
+    keys = {arm.name: arm.key for arm in comparison.arms}
     return {keys["centralised"]: [sending(500, 100)], keys["gossip"]: gossip}
 
 
@@ -225,15 +225,15 @@ def test_json_says_what_each_seed_has_cost(several):
 def test_without_a_gan_with_all_the_data_there_is_nothing_to_hold_others_against(several):
     curves = curves_of(several, [sending(100)])
     curves = {key: [] if "centralised" in key else found for key, found in curves.items()}
-    assert goal_of(several.groups, curves) is None
+    assert goal_of(several.arms, curves) is None
     assert costs_text(several, curves) == ""
     assert costs_document(several, curves) == []
 
 
 def test_the_goal_is_the_median_of_the_last_finite_centralized_scores(several):
     curves = curves_of(several, [sending(1)])
-    curves[several.groups[0].key] = [sending(5, 100, None), sending(5, 110), sending(5, 900)]
-    assert goal_of(several.groups, curves) == 110
+    curves[several.arms[0].key] = [sending(5, 100, None), sending(5, 110), sending(5, 900)]
+    assert goal_of(several.arms, curves) == 110
 
 
 def test_a_method_is_held_against_the_centralized_run_of_its_own_setting(comparison, add):
@@ -241,5 +241,5 @@ def test_a_method_is_held_against_the_centralized_run_of_its_own_setting(compari
         add("centralised", 1, size=size)
         add("gossip", 2, size=size)
     found = read(comparison)
-    curves = {group.key: [sending(10 * group.vary["size"])] for group in found.groups}
+    curves = {arm.key: [sending(10 * arm.vary["size"])] for arm in found.arms}
     assert [row["centralised_fid"] for row in costs_document(found, curves)] == [80, 160]

@@ -18,11 +18,10 @@ pytestmark = pytest.mark.slow
 def results_and_curves(directory):
     comparison = read(directory)
     curves = {
-        group.key: [
-            read_curve(directory.run(row.cell), group.nodes, comparison.judged)
-            for row in group.whole
+        arm.key: [
+            read_curve(directory.run(row.cell), arm.nodes, comparison.judged) for row in arm.whole
         ]
-        for group in comparison.groups
+        for arm in comparison.arms
     }
     return comparison, curves
 

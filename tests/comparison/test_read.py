@@ -30,8 +30,8 @@ def summary(fid, **more):
 
 
 def only(comparison):
-    [group] = comparison.groups
-    return group
+    [arm] = comparison.arms
+    return arm
 
 
 def test_medians_are_over_seeds(comparison, add):
@@ -56,10 +56,10 @@ def test_figures_are_those_that_do_not_depend_on_the_machine(comparison, add):
 def test_a_diverged_run_counts_and_is_told(comparison, add):
     add("gossip", 3, 0, summary=summary(10.0))
     add("gossip", 3, 1, summary=summary(math.nan))
-    group = only(read(comparison))
-    assert [row.state for row in group.rows] == ["finished", "diverged"]
-    assert (group.diverged, len(group.whole)) == (1, 2)
-    median = group.median("scores.fid.mean")
+    arm = only(read(comparison))
+    assert [row.state for row in arm.rows] == ["finished", "diverged"]
+    assert (arm.diverged, len(arm.whole)) == (1, 2)
+    median = arm.median("scores.fid.mean")
     assert median is not None
     assert (median.median, median.runs) == (10.0, 1)
 
@@ -68,12 +68,12 @@ def test_what_is_not_whole_is_in_no_median(comparison, add):
     add("gossip", 3, 0, summary=summary(10.0))
     add("gossip", 3, 1, summary=summary(99.0, interrupted=True))
     add("gossip", 3, 2)
-    group = only(read(comparison))
-    assert [row.state for row in group.rows] == ["finished", "interrupted", "missing"]
-    median = group.median("scores.fid.mean")
+    arm = only(read(comparison))
+    assert [row.state for row in arm.rows] == ["finished", "interrupted", "missing"]
+    median = arm.median("scores.fid.mean")
     assert median is not None
     assert median.max == 10.0
-    assert group.median("quality.fid.mean") is None
+    assert arm.median("quality.fid.mean") is None
 
 
 def test_the_thorough_measurement_is_what_the_end_is_judged_by(comparison, add):
@@ -107,8 +107,8 @@ def test_axes_values_and_combinations(comparison, add):
     assert (found.values("fanout"), found.values("overlay")) == ([2, 10], ["ring", "star"])
     assert len(found.combinations()) == 4
     assert found.combinations("fanout") == [{"overlay": "ring"}, {"overlay": "star"}]
-    groups = found.of({"overlay": "ring", "fanout": 2})
-    assert [group.algorithm for group in groups] == ["standalone"]
+    arms = found.of({"overlay": "ring", "fanout": 2})
+    assert [arm.algorithm for arm in arms] == ["standalone"]
 
 
 def test_a_key_that_does_not_matter_fits_any_value():
@@ -144,7 +144,7 @@ HALF, OTHER_HALF = "own-half-0123abcd", "own-half-ffffffff"
 def test_an_own_rule_has_its_label_unless_another_method_has_it(comparison, add, stored, shown):
     for name in stored:
         add(name, 2)
-    assert [group.name for group in labeled(read(comparison)).groups] == shown
+    assert [arm.name for arm in labeled(read(comparison)).arms] == shown
 
 
 @pytest.mark.parametrize(
