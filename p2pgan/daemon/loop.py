@@ -22,9 +22,9 @@ import msgspec
 from p2pgan.daemon import control
 from p2pgan.daemon.accounts import Accounts
 from p2pgan.daemon.health import Health, Observed, Reach, WaitMeter, Watcher, standing
+from p2pgan.daemon.log_server import LogServer, is_of_log
 from p2pgan.daemon.meeting import send_all
 from p2pgan.daemon.network.transport import ControlRequest, Transport
-from p2pgan.daemon.remote_logs import LogServer, is_of_log
 from p2pgan.errors import out_of_memory
 from p2pgan.node.host import Ended, Host, Recorder, Surroundings
 from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained

@@ -22,9 +22,9 @@ from p2pgan.daemon.console import unblocked
 from p2pgan.daemon.directory import keep_local, node_lock
 from p2pgan.daemon.health import Health
 from p2pgan.daemon.log import Log
+from p2pgan.daemon.log_server import LogServer
 from p2pgan.daemon.loop import NodeLoop, Services, Trainer
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.startup import Launch, Say, keyring_of, known_members, open_transport, place_of
 from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError

@@ -11,7 +11,7 @@ from torch import Tensor
 
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.cohort import Trainees
-from p2pgan.gan.model import Model
+from p2pgan.gan.model import Model, Network
 from p2pgan.gan.size_table import Merger
 from p2pgan.mixing.attacks import strength_of
 from p2pgan.mixing.averaging import Incoming
@@ -295,3 +295,17 @@ class OwnHooks:
                 memory[key.removeprefix(prefix)] = kept.to(device, copy=True)
             elif key.startswith(prefix := f"{net}.number."):
                 memory[key.removeprefix(prefix)] = kept.item()
+
+
+def without_negative_moments(vector_E: Tensor, network: Network) -> None:
+    """Clamps Adam's second moments, if present, to 0 or more, in place.
+
+    Adam divides by their square root. A negative one would make a weight NaN, and the next exchange
+    would spread it.
+
+    Args:
+        vector_E: a network's P weights, optionally followed by P first and P second moments; or a
+            matrix of such rows.
+    """
+    if vector_E.shape[-1] > 2 * network.size:
+        vector_E[..., 2 * network.size : 3 * network.size].clamp_(min=0)

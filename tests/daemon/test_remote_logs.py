@@ -14,7 +14,8 @@ from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
 from p2pgan.daemon import remote_logs as module
-from p2pgan.daemon.remote_logs import PLAIN_BYTES, READERS_MAX, LogServer, Mirror
+from p2pgan.daemon.log_server import PLAIN_BYTES, READERS_MAX, LogServer
+from p2pgan.daemon.remote_logs import Mirror
 from p2pgan.errors import RecordError, RemoteProtocolError, TransportError
 from p2pgan.overlay.files import read
 from p2pgan.protocol.links.charter import Charter
@@ -312,5 +313,6 @@ def test_a_fetch_that_lacks_a_log_says_so_and_what_to_do(elsewhere, tmp_path):
 
 @pytest.mark.slow
 def test_a_reader_of_logs_does_not_import_pytorch():
-    code = "import sys, p2pgan.daemon.remote_logs; assert 'torch' not in sys.modules"
+    code = "import sys, p2pgan.daemon.remote_logs, p2pgan.daemon.log_server; "
+    code += "assert 'torch' not in sys.modules"
     subprocess.run([sys.executable, "-c", code], check=True)

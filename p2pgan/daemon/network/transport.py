@@ -10,10 +10,8 @@ Only `wake` is thread-safe.
 import contextlib
 import math
 import socket
-import threading
 import time
 from collections.abc import Callable, Collection, Mapping
-from concurrent.futures import Future, wait
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -29,6 +27,7 @@ from p2pgan.daemon.network.circuits.sealing import is_envelope
 from p2pgan.daemon.network.circuits.switch import CircuitEnd, Trunk
 from p2pgan.daemon.network.dialer import Dialer
 from p2pgan.daemon.network.intake import ConnectionCounts, Intake
+from p2pgan.daemon.network.key_watch import KeyWatch
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.names import places_of
 from p2pgan.daemon.network.sockets import (
@@ -48,15 +47,6 @@ from p2pgan.protocol.frames import encode
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Credit, Hello, Message, Refuse, VectorAck, Welcome
 from p2pgan.record.schema import LinkChanged, Way
-
-KEYS_S: Final = 0.5
-"""Interval between checks of the key files; most rounds take longer."""
-
-KEYS_WAIT_S: Final = 0.1
-"""The longest that a poll waits for the key files; a healthy disk takes under a millisecond."""
-
-EARLY_CHECKS: Final = 4
-"""Maximum extra checks of the key files per interval, triggered by callers with unknown keys."""
 
 LAST_WORDS_S: Final = 1.0
 """Time to read a closed connection's last messages before its trunk ends."""
@@ -106,8 +96,8 @@ class Transport:
         self._wake_receive, self._wake_send = socket.socketpair()
         self.tallies = Tallies()
         self._intake = Intake()
-        self._keys, self._look_s, self._early_checks = keys, -math.inf, 0
-        self._looking: Future[Collection[str]] | None = None
+        self._keys = keys
+        self._key_watch: KeyWatch | None = None
         self._authenticator: Authenticator | None = None
         self._dialer = Dialer(self._context, self._poller, self._intake, keys, clock, say)
         self._has_circuits = station is not None
@@ -137,8 +127,9 @@ class Transport:
         if places.remark:
             say(f"warning: {places.remark}")
         if keys is not None:  # before the port opens
+            self._key_watch = KeyWatch(keys, self._rekey)
             self._authenticator = Authenticator(
-                self._context, self._poller, keys, say, self._check_keys_early
+                self._context, self._poller, keys, say, self._key_watch.check_early
             )
         first, *others = places.addresses
         own = keys.own if keys else None
@@ -205,9 +196,10 @@ class Transport:
         Messages received on an outgoing connection come before the event that it has closed. Closed
         connections come before messages on new incoming ones, which may replace them.
         """
-        self._follow_keys()
+        if self._key_watch:
+            self._key_watch.follow(self._clock())
         due_s = min(self._routing.attend(), self._dialer.attend())
-        due_s = min(due_s, self._look_s) if self._keys else due_s
+        due_s = min(due_s, self._key_watch.due_s) if self._key_watch else due_s
         heard = self._dialer.half_heard()
         wait_s = 0.0 if heard or self._events else max(0.0, min(timeout_s, due_s - self._clock()))
         self._follow_control()
@@ -467,54 +459,13 @@ class Transport:
         self._handshakes.lost(peer)
         self._dialer.hang_up(peer)
 
-    def _follow_keys(self) -> None:
-        if self._authenticator is None or self._clock() < self._look_s:
-            return
-        self._look_s, self._early_checks = self._clock() + KEYS_S, EARLY_CHECKS
-        self._check_keys()
-
-    def _check_keys_early(self) -> None:
-        """Rereads the key files ahead of schedule, a limited number of times per interval.
-
-        It is called when an unknown key connects, since that key's file may just have been added.
-        """
-        if self._early_checks:
-            self._early_checks -= 1
-            self._check_keys()
-
-    def _check_keys(self) -> None:
-        """Rereads the key files, then disconnects revoked peers and connects to new ones.
-
-        A thread reads them. If the disk keeps it longer than `KEYS_WAIT_S`, a later call acts on
-        what it has found.
-        """
-        assert self._keys is not None
+    def _rekey(self, changed: Collection[str]) -> None:
+        """Disconnects revoked peers, and connects to new ones."""
         assert self._authenticator is not None
-        if self._looking is None:
-            self._looking = _in_thread(self._keys.look)
-            wait([self._looking], KEYS_WAIT_S)
-        if not self._looking.done():
-            return
-        changed, self._looking = self._looking.result(), None
-        if changed:
-            self._authenticator.cut_strangers()
-            self._switch.rekey(changed)
-            for change in self._dialer.rekey(changed):
-                self._changed(change)
-
-
-def _in_thread(look: Callable[[], Collection[str]]) -> Future[Collection[str]]:
-    """Calls `look` in a thread. An executor's would keep the process from ending if it hangs."""
-    found = Future[Collection[str]]()
-
-    def run() -> None:
-        try:
-            found.set_result(look())
-        except Exception as error:  # noqa: BLE001 - the loop raises it
-            found.set_exception(error)
-
-    threading.Thread(target=run, name="keys", daemon=True).start()
-    return found
+        self._authenticator.cut_strangers()
+        self._switch.rekey(changed)
+        for change in self._dialer.rekey(changed):
+            self._changed(change)
 
 
 def _way(end: CircuitEnd | None, *, is_direct: bool) -> Way:

@@ -30,10 +30,10 @@ from p2pgan.node.saving import NodePlace, WorkState
 from p2pgan.node.updates import Update, UpdateWriter, applied, parameter_servers, push, read_update
 from p2pgan.node.vectors import VectorEncoder, of_updates, part
 from p2pgan.node.wire import NodeKeys
-from p2pgan.node.work.gossip import CohortRow, CohortWork, own_cohort, without_negative_moments
+from p2pgan.node.work.gossip import CohortRow, CohortWork, own_cohort
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.merging import trained_values
+from p2pgan.plan.merging import trained_values, without_negative_moments
 from p2pgan.protocol.frames import Arrival
 from p2pgan.types import COORDINATOR, NETS, Net
 

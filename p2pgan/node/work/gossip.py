@@ -19,7 +19,6 @@ from p2pgan.devices import to_device
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Trainees
-from p2pgan.gan.model import Network
 from p2pgan.gan.size_table import counts_guarded
 from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.averaging import Incoming, merge
@@ -29,7 +28,8 @@ from p2pgan.node.jobs import NodeScores
 from p2pgan.node.ledger import ledger_of
 from p2pgan.node.saving import NodePlace, WorkState
 from p2pgan.node.vectors import part
-from p2pgan.node.work.scoring import ScoredWork
+from p2pgan.node.work.arrivals import MixedArrival, parts_of
+from p2pgan.node.work.scoring import ScoredWork, recognition_of
 from p2pgan.plan import own_step
 from p2pgan.plan.fingerprint import fingerprint_of
 from p2pgan.plan.loaded import LoadedPlan
@@ -44,13 +44,14 @@ from p2pgan.plan.merging import (
     push_guard,
     push_verdict,
     trained_values,
+    without_negative_moments,
 )
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.promise import shared_sums
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.events import Drawn
 from p2pgan.protocol.frames import Arrival
-from p2pgan.record.schema import Recognition, SiteChecked
+from p2pgan.record.schema import SiteChecked
 from p2pgan.text.notes import note
 from p2pgan.types import NETS, Net
 
@@ -627,65 +628,3 @@ def own_cohort(plan: LoadedPlan, node: str) -> CohortRow:
     # The thread count does not apply to threads that already exist, so set it in this one.
     torch.set_num_threads(threads)
     return CohortRow(plan.cohort([node], threads=threads), 0)
-
-
-class MixedArrival(NamedTuple):
-    """Received weights to mix in, with their mixing coefficient.
-
-    `base`, if set, holds weights that this node sent earlier. Then a share of the difference
-    between the received weights and `base` is added, instead of taking a mean.
-    """
-
-    exchange: str
-    arrival: Arrival
-    weight: float
-    base: Arrival | None
-
-
-def parts_of(order: do.Mix) -> list[MixedArrival]:
-    """Returns the messages of a `Mix` instruction, each with its coefficient and its data.
-
-    Where the instruction refers by id to weights that this node sent earlier, they are filled in.
-    """
-    weights = order.weights or (1.0,) * len(order.arrivals)
-    parts = []
-    for arrival, weight in zip(order.arrivals, weights, strict=True):
-        filled = (
-            arrival
-            if arrival.data
-            else msgspec.structs.replace(arrival, data=order.kept[arrival.exchange])
-        )
-        base = order.bases.get(arrival.exchange)
-        sent = None if base is None else msgspec.structs.replace(arrival, data=order.kept[base])
-        parts.append(MixedArrival(arrival.exchange, filled, weight, sent))
-    return parts
-
-
-def recognition_of(
-    plan: Plan, vectors: Mapping[Net, torch.Tensor], node: str, iterations: int
-) -> Recognition | None:
-    """Returns a record of how a node's discriminator does on each class.
-
-    Returns:
-        The record, or `None` if `score.discriminators` is off or the networks are placeholders.
-    """
-    if not plan.config.score.discriminators or not isinstance(plan, LoadedPlan):
-        return None
-    classes = plan.scoring.recognition(vectors["G"], vectors["D"], node)
-    return Recognition(
-        iterations=iterations, samples=plan.config.score.samples, classes=list(classes)
-    )
-
-
-def without_negative_moments(vector_E: torch.Tensor, network: Network) -> None:
-    """Clamps Adam's second moments, if present, to 0 or more, in place.
-
-    Adam divides by their square root. A negative one would make a weight NaN, and the next exchange
-    would spread it.
-
-    Args:
-        vector_E: a network's P weights, optionally followed by P first and P second moments; or a
-            matrix of such rows.
-    """
-    if vector_E.shape[-1] > 2 * network.size:
-        vector_E[..., 2 * network.size : 3 * network.size].clamp_(min=0)

@@ -34,10 +34,10 @@ from p2pgan.node.md_gan import Parties
 from p2pgan.node.md_payloads import Payloads
 from p2pgan.node.saving import NodePlace, WorkState, positions, previous_of, set_positions
 from p2pgan.node.vectors import inspection, of_discriminators
-from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.pixels import ImagesU8, to_uint8
 from p2pgan.plan.findings import checks_at_the_end
+from p2pgan.plan.merging import without_negative_moments
 from p2pgan.plan.promise import shared_sums
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival

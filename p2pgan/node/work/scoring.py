@@ -11,7 +11,7 @@ from p2pgan.node.saving import NodePlace
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.protocol import instructions as do
-from p2pgan.record.schema import Evaluated
+from p2pgan.record.schema import Evaluated, Recognition
 from p2pgan.results.gaps import sites_compared
 from p2pgan.results.scoring_step import keep_best, record_of
 from p2pgan.types import Net
@@ -76,3 +76,19 @@ class CoordinatorWork(ScoredWork):
         )
         epsilon = plan.epsilon(iterations)
         return self._score(networks, epsilon, has_tests=plan.scoring.can_score)
+
+
+def recognition_of(
+    plan: Plan, vectors: Mapping[Net, Tensor], node: str, iterations: int
+) -> Recognition | None:
+    """Returns a record of how a node's discriminator does on each class.
+
+    Returns:
+        The record, or `None` if `score.discriminators` is off or the networks are placeholders.
+    """
+    if not plan.config.score.discriminators or not isinstance(plan, LoadedPlan):
+        return None
+    classes = plan.scoring.recognition(vectors["G"], vectors["D"], node)
+    return Recognition(
+        iterations=iterations, samples=plan.config.score.samples, classes=list(classes)
+    )

@@ -29,9 +29,8 @@ from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Incoming, MixingMatrix, ar
 from p2pgan.mixing.own import Exchange
 from p2pgan.mixing.own_calls import Came, OwnState
 from p2pgan.mixing.peer_selection import Arrivals, in_turns
-from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.merging import Details, MergeNotes, mixer_of
+from p2pgan.plan.merging import Details, MergeNotes, mixer_of, without_negative_moments
 from p2pgan.record import schema
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.parallel.ranks import RankNodes

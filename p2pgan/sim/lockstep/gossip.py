@@ -39,9 +39,14 @@ from p2pgan.mixing.averaging import (
 )
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, Tours
-from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.plan.loaded import LoadedPlan
-from p2pgan.plan.merging import Round, has_clocks, has_exact_mean, push_guard
+from p2pgan.plan.merging import (
+    Round,
+    has_clocks,
+    has_exact_mean,
+    push_guard,
+    without_negative_moments,
+)
 from p2pgan.plan.own_step import follow_last_step, publish_averages, step_metrics
 from p2pgan.plan.reading import has_secrets
 from p2pgan.protocol.gossip.shared_work import is_listable

@@ -23,7 +23,7 @@ from p2pgan.node.machine_inputs import neighbors_of, timing_of
 from p2pgan.node.results import Simulated, sum_up
 from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import write_checkpoint
-from p2pgan.node.work.gossip import recognition_of
+from p2pgan.node.work.scoring import recognition_of
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan

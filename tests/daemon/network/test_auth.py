@@ -9,7 +9,7 @@ import zmq
 from zmq.utils.monitor import recv_monitor_message
 
 from p2pgan.daemon.health import Entrance
-from p2pgan.daemon.network import auth, intake, transport
+from p2pgan.daemon.network import auth, intake, key_watch
 from p2pgan.daemon.network.auth import PLACE
 from p2pgan.daemon.network.keys import AUTHORIZED, Keyring, create
 from p2pgan.daemon.network.transport import ControlRequest, Transport
@@ -48,7 +48,7 @@ def folder(tmp_path):
 @pytest.fixture
 def join(folder, monkeypatch):
     """Opens transports; they look at their keys all the time, and call again soon."""
-    monkeypatch.setattr(transport, "KEYS_S", 0.0)
+    monkeypatch.setattr(key_watch, "KEYS_S", 0.0)
     monkeypatch.setattr("p2pgan.daemon.network.dialer.AGAIN_S", 0.05)
     with ExitStack() as stack:
 
@@ -129,7 +129,7 @@ def test_an_unknown_key_does_not(called, dealer, join, until):
 
 
 def test_a_key_counts_from_the_moment_it_is_copied(called, folder, join, until, monkeypatch):
-    monkeypatch.setattr(transport, "KEYS_S", 1e6)
+    monkeypatch.setattr(key_watch, "KEYS_S", 1e6)
     called.of(ev.Received)  # the last regular check
     create(folder, "D")
     newcomer = join("D", A=called.transport.address)
@@ -139,17 +139,17 @@ def test_a_key_counts_from_the_moment_it_is_copied(called, folder, join, until, 
 
 @pytest.mark.slow
 def test_strangers_cause_few_checks_of_the_key_files(called, until, monkeypatch):
-    monkeypatch.setattr(transport, "KEYS_S", 1e6)
+    monkeypatch.setattr(key_watch, "KEYS_S", 1e6)
     called.of(ev.Received)
     checks = []
     monkeypatch.setattr(called.keys, "look", lambda: checks.append(1))
     with zmq.Context() as context:
-        for _ in range(transport.EARLY_CHECKS + 3):
+        for _ in range(key_watch.EARLY_CHECKS + 3):
             with context.socket(zmq.DEALER) as stranger:
                 stranger.setsockopt(zmq.LINGER, 0)
                 encrypt(stranger, called, zmq.curve_keypair())
                 assert is_turned_away(stranger, called, until)
-    assert len(checks) == transport.EARLY_CHECKS
+    assert len(checks) == key_watch.EARLY_CHECKS
 
 
 def test_who_has_no_key_does_not(called, dealer, join, until):

@@ -10,7 +10,7 @@ import numpy.typing as npt
 from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.secure_sum import WORD
 from p2pgan.node.vectors import part
-from p2pgan.node.work.gossip import MixedArrival, parts_of
+from p2pgan.node.work.arrivals import MixedArrival, parts_of
 from p2pgan.plan.merging import push_guard
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
