@@ -12,7 +12,7 @@ from p2pgan.gan.size_table import SizeTable
 
 
 class ShardedImages(NamedTuple):
-    """The uint8 images and their labels, and each node's indices into them."""
+    """The images that some nodes train on, their labels, and each node's indices into them."""
 
     images: np.ndarray
     labels: np.ndarray
@@ -21,13 +21,14 @@ class ShardedImages(NamedTuple):
     """The patient of each image, if the data says so."""
     masks: np.ndarray | None = None
     """The label number of each pixel, `(images, H, W)`, in a run with masks."""
+    targets: np.ndarray | None = None
+    """What a single network learns in place of the labels."""
 
 
 class Setup(NamedTuple):
-    """What a family needs to know of a run in order to train some of its nodes."""
+    """What a family needs to know of a run, besides the images, in order to train it."""
 
     config: RunConfig
-    data: ShardedImages
     table: SizeTable
     device: torch.device
     given: Tensor | None

@@ -208,8 +208,8 @@ class Family:
 
     # Training
 
-    def task(self, setup: Setup) -> Any:
-        """Returns the `Task` that trains the nodes of `setup`; `None` for the standard GAN step."""
+    def task(self, data: ShardedImages, setup: Setup) -> Any:
+        """Returns the `Task` that trains the nodes of `data`; `None` for the standard GAN step."""
         self.model.kind.check_trainable()
         return None
 
@@ -224,7 +224,9 @@ class Family:
         """Makes the next iteration of a new cohort need as much memory as any later one."""
         self.skip_start(cohort)
 
-    def slowdown(self, setup: Setup, generator_V: Tensor) -> tuple[int, float]:
+    def slowdown(
+        self, config: RunConfig, data: ShardedImages, device: torch.device, generator_V: Tensor
+    ) -> tuple[int, float]:
         """Returns after how many steps a run is slower than that trial, and by what factor.
 
         The run begins with `generator_V`.

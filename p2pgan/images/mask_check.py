@@ -12,7 +12,6 @@ from torch import Tensor
 
 from p2pgan.config.image_form import VOID
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.family import ShardedImages
 from p2pgan.gan.sampler import Sampler, masked_set
 from p2pgan.gan.size_table import SizeTable
 from p2pgan.images.joint.family import JointFamily
@@ -70,10 +69,7 @@ def _layouts(plan: LoadedPlan, nodes: Sequence[str]) -> dict[str, dict[int, str]
     """Returns the kind of each label, from 0, that has a layout at each of these nodes."""
     if not nodes:
         return {}
-    data, shards = plan.lessons, {node: plan.shards[node] for node in nodes}
-    images = ShardedImages(data.images, data.labels, shards, data.patients, data.masks)
-    family = JointFamily(plan.model)
-    examples = family.examples(plan.config, images, plan.device)
+    examples = JointFamily(plan.model).examples(plan.config, plan.images_of(nodes), plan.device)
     return {node: {**own.layouts} for node, own in zip(nodes, examples, strict=True)}
 
 

@@ -4,7 +4,7 @@ A private batch carries its clipping and noise terms, so no training step can by
 """
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import ClassVar
 
@@ -16,11 +16,11 @@ from torch import Tensor
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
-from p2pgan.data.datasets import Dataset
 from p2pgan.data.samplers import BatchSampler, PoissonSampler
 from p2pgan.devices import to_device
 from p2pgan.errors import ConfigError
 from p2pgan.gan import privacy as privacy_module
+from p2pgan.gan.family import ShardedImages
 from p2pgan.gan.latents import GPU_AT_ONCE
 from p2pgan.gan.training_step import Batch
 from p2pgan.pixels import as_inputs, scaled
@@ -39,22 +39,21 @@ class PrivateBatches:
     def __init__(
         self,
         config: RunConfig,
-        dataset: Dataset,
-        shards: Mapping[str, np.ndarray],
-        seed: int,
+        data: ShardedImages,
         device: torch.device,
         *,
         is_secret: bool = False,
     ) -> None:
-        """Creates a sampler for each node in `shards`, which maps node ids to image indices.
+        """Creates a sampler for each node of `data`.
 
         With `is_secret`, batches and noise come from a cryptographic generator. Otherwise they come
-        from `seed`, so anyone who knows the seed can subtract the noise.
+        from the run's seed, so anyone who knows it can subtract the noise.
         """
         assert config.batch_size is not None
+        shards, patients, seed = data.shards, data.patients, config.seed
         self._privacy, self._batch = config.privacy, config.batch_size
-        self._images = torch.from_numpy(dataset.images).to(device)
-        self._labels = torch.from_numpy(dataset.labels).to(device)
+        self._images = torch.from_numpy(data.images).to(device)
+        self._labels = torch.from_numpy(data.labels).to(device)
         self.streams = [
             []
             if is_secret
@@ -66,7 +65,7 @@ class PrivateBatches:
             pair or [SecretStream()] * 2 for pair in self.streams
         ]
         self.samplers = [
-            PoissonSampler(shard, self._batch, rng, dataset.patients_of(shard))
+            PoissonSampler(shard, self._batch, rng, None if patients is None else patients[shard])
             for shard, (rng, _) in zip(shards.values(), sources, strict=True)
         ]
         self._noise = [noise for _, noise in sources]
@@ -192,11 +191,13 @@ class ShardBatches:
     STATE: ClassVar = {"samplers": "samplers"}
 
     def __init__(
-        self, dataset: Dataset, samplers: Sequence[BatchSampler], device: torch.device
+        self, data: ShardedImages, samplers: Sequence[BatchSampler], device: torch.device
     ) -> None:
-        home = device if dataset.images.nbytes <= _ON_GPU_BYTES_MAX else torch.device("cpu")
-        self._images = torch.from_numpy(dataset.images).to(home)
-        self._labels = torch.from_numpy(dataset.training_targets).to(home)
+        home = device if data.images.nbytes <= _ON_GPU_BYTES_MAX else torch.device("cpu")
+        self._images = torch.from_numpy(data.images).to(home)
+        self._labels = torch.from_numpy(data.labels if data.targets is None else data.targets).to(
+            home
+        )
         self.samplers, self._device = samplers, device
         self._pixels_at_once = PIXELS_AT_ONCE * (1 if device.type == "cpu" else GPU_AT_ONCE)
 

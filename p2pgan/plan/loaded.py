@@ -325,20 +325,16 @@ class LoadedPlan(Plan):
         """Returns the special training step that the model needs; `None` for the standard one."""
         if self.model.step:
             return ModuleGame(game_of(self.config.train))
-        return self.model.family.task(self.setup(nodes)) if self.model.sites else None
-
-    def setup(self, nodes: Iterable[str]) -> Setup:
-        """Returns what the family of a model that tells sites apart needs to train these nodes."""
-        assert self.size_table is not None
-        own, shards = self.lessons, {node: self.shards[node] for node in nodes}
-        return Setup(
+        if self.size_table is None:
+            return None
+        setup = Setup(
             config=self.config,
-            data=ShardedImages(own.images, own.labels, shards, own.patients, own.masks),
             table=self.size_table,
             device=self.device,
             given=self.given_vectors.get("G"),
             is_secret=self.secret is not None,
         )
+        return self.model.family.task(self.images_of(nodes), setup)
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:
         """Returns each node's buffer of generated images that its discriminator is shown as real.
@@ -376,26 +372,27 @@ class LoadedPlan(Plan):
         shards = {node: self.shards[node] for node in sorted(self.attackers)}
         return poisoned(self.dataset, shards, kind, self.config.seed)
 
+    def images_of(self, nodes: Iterable[str]) -> ShardedImages:
+        """Returns what these nodes train on, whichever model they train."""
+        own, shards = self.lessons, {node: self.shards[node] for node in nodes}
+        return ShardedImages(own.images, own.labels, shards, own.patients, own.masks, own.targets)
+
     def batches(self, nodes: Sequence[str]) -> RealBatches:
         """Returns a new source of real training batches for `nodes`; Poisson-sampled under DP."""
-        config, seed = self.config, self.config.seed
+        config, seed, data = self.config, self.config.seed, self.images_of(nodes)
         assert config.batch_size is not None
         if config.privacy.is_on:
-            shards = {node: self.shards[node] for node in nodes}
-            is_secret = self.secret is not None
-            return PrivateBatches(
-                config, self.lessons, shards, seed, self.device, is_secret=is_secret
-            )
+            return PrivateBatches(config, data, self.device, is_secret=self.secret is not None)
         samplers = [
             BatchSampler(
-                self.shards[node],
+                data.shards[node],
                 config.batch_size,
                 stream(seed, node, "batches"),
                 repeats=bool(self.tests) or self.model.kind.traits.has_large_batch,
             )
             for node in nodes
         ]
-        return ShardBatches(self.lessons, samplers, self.device)
+        return ShardBatches(data, samplers, self.device)
 
     def epsilon(self, iterations: int, node: str | None = None) -> float | None:
         """Returns the ε that `node` spends in `iterations`; by default the largest of any node.

@@ -92,7 +92,8 @@ class Forecast:
         plan = self.plan
         if not plan.model.sites:
             return 0, 1.0
-        return plan.model.family.slowdown(plan.setup(plan.shards), plan.first_vectors["G"])
+        images, first_P = plan.images_of(plan.shards), plan.first_vectors["G"]
+        return plan.model.family.slowdown(plan.config, images, plan.device, first_P)
 
     def lines_in(self, minutes: float, done: int = 0, start_s: float | None = None) -> list[str]:
         """Returns the `lines` of a run in lockstep whose `minutes` began at `start_s`, or now."""

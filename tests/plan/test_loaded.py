@@ -111,7 +111,7 @@ def test_batches_are_the_shards_images_as_floats():
     dataset, rng = prepared.dataset, np.random.default_rng
     shards = [np.arange(40), np.arange(40, 90), np.arange(90, 130)]
     samplers = [BatchSampler(shard, 4, rng(node)) for node, shard in enumerate(shards)]
-    (batch,) = ShardBatches(dataset, samplers, torch.device("cpu"))(range(1, 3), 1)
+    (batch,) = ShardBatches(prepared.images_of([]), samplers, torch.device("cpu"))(range(1, 3), 1)
     for row, node in enumerate((1, 2)):
         (chosen,) = BatchSampler(shards[node], 4, rng(node)).take(1)
         assert np.array_equal(batch.images[row].numpy(), to_float(dataset.images[chosen]))
@@ -132,7 +132,7 @@ class CountingSampler:
 
 def test_a_long_round_draws_its_batches_in_portions():
     """A round of millions of iterations must not fill the memory with indices."""
-    dataset = experiment().dataset
+    dataset = experiment().images_of([])
     sampler = CountingSampler()
     count = 2 * BATCHES_AT_ONCE + 1
     batches = ShardBatches(dataset, [sampler], torch.device("cpu"))

@@ -57,7 +57,7 @@ class Attacker:
 
     def __init__(self, plan: LoadedPlan, images: np.ndarray, labels: np.ndarray) -> None:
         self._model, self._slot = plan.model, plan.size_table.slot(plan.nodes[0])
-        data = plan.setup(plan.nodes).data
+        data = plan.images_of(plan.nodes)
         self._site = JointFamily(plan.model).examples(plan.config, data, plan.device)[0]
         self._all_MD = torch.cat([*map(self._site.describe, np.array_split(images, 40))])
         self._labels, trained = labels, SITES * EACH

@@ -87,13 +87,13 @@ class JointFamily(Family):
         generator = self._loaded(generator_V, latents.device)
         return generator.in_pieces(latents, at_once, with_masks=bool(generator.mask_labels))
 
-    def task(self, setup: Setup) -> JointTask:
+    def task(self, data: ShardedImages, setup: Setup) -> JointTask:
         config = setup.config
         assert config.batch_size is not None
         assert config.exchange_every is not None
         return JointTask(
-            nodes=[*setup.data.shards],
-            examples=self.examples(config, setup.data, setup.device),
+            nodes=[*data.shards],
+            examples=self.examples(config, data, setup.device),
             generator=self._tuned(),
             entries=self.layer.entries[: self.layer.trained],
             table=setup.table,
@@ -169,12 +169,14 @@ class JointFamily(Family):
         if has_critic(config):
             cast(JointTask, cohort.task).try_critic()
 
-    def slowdown(self, setup: Setup, generator_V: Tensor) -> tuple[int, float]:
-        if not has_critic(setup.config):
+    def slowdown(
+        self, config: RunConfig, data: ShardedImages, device: torch.device, generator_V: Tensor
+    ) -> tuple[int, float]:
+        if not has_critic(config):
             return 0, 1.0
-        batch = setup.config.batch_size or self.model.batch_size
+        batch = config.batch_size or self.model.batch_size
         left = critic.START // batch - self.site_table(generator_V).iterations()
-        sites = self.examples(setup.config, setup.data, setup.device)
+        sites = self.examples(config, data, device)
         share = fmean(len(critic.studied_images(one, 0)) > 0 for one in sites)
         return max(0, left), 1 + share * (critic.SLOWDOWN - 1)
 

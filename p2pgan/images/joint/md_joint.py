@@ -269,7 +269,7 @@ def joint_workers(parties: Parties, nodes: Sequence[str]) -> dict[str, JointWork
     plan, config = parties.plan, parties.config
     keep_freed_memory(plan.model)
     family = JointFamily(plan.model)
-    examples = family.examples(config, plan.setup(nodes).data, plan.device)
+    examples = family.examples(config, plan.images_of(nodes), plan.device)
     critic = partial(
         JointCritic,
         loss=loss(config.train.loss),

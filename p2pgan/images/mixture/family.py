@@ -13,7 +13,7 @@ from torch import Tensor, nn
 
 from p2pgan.config.model_kind import ModelKind
 from p2pgan.gan.building import model_from
-from p2pgan.gan.family import Setup
+from p2pgan.gan.family import Setup, ShardedImages
 from p2pgan.gan.model import Family, Model
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
@@ -54,13 +54,13 @@ class MixtureFamily(Family):
             kind, classes, MixtureGenerator, unused, latent=latent, batch_size=2, learning_rate=1e-3
         )
 
-    def task(self, setup: Setup) -> MixtureTask:
-        releases = [self._release(setup, node) for node in setup.data.shards]
-        return MixtureTask([*map(setup.table.slot, setup.data.shards)], releases)
+    def task(self, data: ShardedImages, setup: Setup) -> MixtureTask:
+        releases = [self._release(data, setup, node) for node in data.shards]
+        return MixtureTask([*map(setup.table.slot, data.shards)], releases)
 
-    def _release(self, setup: Setup, node: str) -> Tensor:
+    def _release(self, data: ShardedImages, setup: Setup, node: str) -> Tensor:
         """Fits the model to a node's images with noise, and returns its values."""
-        model, data, shard = self.model, setup.data, setup.data.shards[node]
+        model, shard = self.model, data.shards[node]
         units = shard if data.patients is None else data.patients[shard]
         _, patients, counts = np.unique(units, return_inverse=True, return_counts=True)
         return release.released(

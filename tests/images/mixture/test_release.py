@@ -1,6 +1,7 @@
 """The noisy sums behind a mixture, and the table that they fill, against closed forms."""
 
 import math
+from functools import partial
 from types import SimpleNamespace
 
 import numpy as np
@@ -231,7 +232,9 @@ def test_a_node_releases_its_own_images_with_its_noise_and_each_patient_counts_o
         device=None,
     )
     monkeypatch.setattr(release, "released", lambda *arguments: arguments)
-    task = MixtureFamily(plan.model).task(LoadedPlan.setup(plan, ["a"]))
+    plan.images_of = partial(LoadedPlan.images_of, plan)
+    plan.model.step, plan.model.family = "", MixtureFamily(plan.model)
+    task = LoadedPlan._task(plan, ["a"])
     ((_, images, labels, weights, sigma, noise),) = task.releases
     assert isinstance(noise, SecretStream) == (secret is not None)
     np.testing.assert_array_equal(images, IMAGES[2:6])
