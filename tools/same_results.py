@@ -141,6 +141,7 @@ TUNED: dict[str, dict[str, Any]] = {
 
 SHORTENED = {
     "WARM_UP": 2,
+    "_REGRESSION_STEPS": 1,
     "_UNPAIRED_FROM": 4,
     "_UNPAIRED_BY": 8,
     "_WHITENING_BATCHES": 1,
@@ -195,8 +196,8 @@ def shorten_schedules() -> Hashes:
     real = {}
     for name, short in SHORTENED.items():
         holders = [module for module in modules if hasattr(module, name)]
-        if not holders:
-            return {ERROR: f"no site model has the constant {name}"}
+        if not holders:  # the others are still set, so that the cases stay comparable
+            real[ERROR] = f"no site model has the constant {name}"
         real[name] = repr(sorted({getattr(module, name) for module in holders}))
         for module in holders:
             setattr(module, name, short)
