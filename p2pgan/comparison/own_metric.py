@@ -10,6 +10,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.comparison.read import OWN_METRIC
+from p2pgan.config.run import RunConfig
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.scoring.scores import activations
 from p2pgan.pixels import to_float
@@ -49,7 +50,9 @@ def check_metric(metric: Metric, plan: LoadedPlan) -> None:
     if plan.model.objective is not None or not plan.scoring.can_score:
         message = "a metric needs a generator of images, and test images"
         raise ConfigError(message=message, at="--metric", hint="a `Task` is ranked by `evaluate`")
-    if not math.isfinite(value := _rated(metric, plan, plan.scoring.real_images(_count(plan)))):
+    if not math.isfinite(
+        value := _rated(metric, plan, plan.scoring.real_images(_count(plan.config)))
+    ):
         expected = "`metric(fake, real, features)` to give real images a finite number"
         raise ConfigError(expected=expected, got=f"`{value}`", at=metric.place)
 
@@ -61,7 +64,7 @@ def add_metric(metric: Metric, plan: LoadedPlan, directory: RunDirectory) -> Non
 
     def of(some: Sequence[str]) -> float:
         with suppress(CheckpointError):  # it has diverged, or its node has crashed
-            images = run.sampler(some, plan.config.seed).finite_images(_count(plan))
+            images = run.sampler(some, plan.config.seed).finite_images(_count(plan.config))
             return _rated(metric, plan, torch.from_numpy(images))
         return math.nan
 
@@ -72,13 +75,15 @@ def add_metric(metric: Metric, plan: LoadedPlan, directory: RunDirectory) -> Non
     directory.write_summary({**summary, OWN_METRIC: found})
 
 
-def _count(plan: LoadedPlan) -> int:
-    return plan.config.score.final_samples or plan.config.score.samples
+def _count(config: RunConfig) -> int:
+    return config.score.final_samples or config.score.samples
 
 
 def _rated(metric: Metric, plan: LoadedPlan, fake: Tensor) -> float:
     tests, scorer = plan.dataset.test_images, plan.scoring.scorer
-    chosen = stream(plan.config.seed, EVERYONE, "quality").permutation(len(tests))[: _count(plan)]
+    chosen = stream(plan.config.seed, EVERYONE, "quality").permutation(len(tests))[
+        : _count(plan.config)
+    ]
     real = torch.from_numpy(to_float(tests[chosen]))
     expected = "`metric(fake, real, features)` to return a number"
     with blamed(expected, metric.place), torch.no_grad(), torch.random.fork_rng(devices=[]):

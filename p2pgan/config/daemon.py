@@ -87,9 +87,6 @@ def http_place(address: str) -> tuple[str, int]:
     )
 
 
-Preset = Literal["local", "lan", "wan"]
-
-
 TABLE_NODES_MAX = 1_000
 """The largest overlay in which `membership.views=auto` keeps a table of all members."""
 

@@ -260,7 +260,7 @@ def join_directory(
     if resume:
         RunDirectory.open(directory.path)
     elif not directory.run_toml.is_file():
-        _write_run_toml(plan, directory, run)
+        _write_run_toml(plan.config, directory, run)
     if (name := name_of(directory)) != run:
         raise RecordError(
             message=f"the directory belongs to run `{name}`, not to run `{run}`",
@@ -334,10 +334,10 @@ def _make_shared(plan: LoadedPlan, directory: RunDirectory, run: str) -> None:
     keep_private(plan.config, directory)
     overlay_files.write(whole_overlay(plan), directory.overlay_json)
     if not directory.run_toml.is_file():
-        _write_run_toml(plan, directory, run)
+        _write_run_toml(plan.config, directory, run)
 
 
-def _write_run_toml(plan: LoadedPlan, directory: RunDirectory, run: str) -> None:
+def _write_run_toml(config: RunConfig, directory: RunDirectory, run: str) -> None:
     """Creates `run.toml`. Of nodes that do so at once the first wins, since each relies on it."""
     about: dict[str, object] = {
         "name": run,
@@ -345,7 +345,6 @@ def _write_run_toml(plan: LoadedPlan, directory: RunDirectory, run: str) -> None
         "versions": versions(),
         "commit": commit() or "",
     }
-    config = plan.config
     if has_verdicts(config):
         about[HAS_VERDICTS] = True
     if config.start_fingerprint and (start := header_of_start(config)):

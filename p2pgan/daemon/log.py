@@ -201,7 +201,7 @@ class Log:
         if launch.config.membership.preset in ("auto", "lan") and launch.node != COORDINATOR:
             self._slow = SlowLinks()
         if resumption is None:
-            is_anew = restores_checkpoint(launch, plan)
+            is_anew = restores_checkpoint(launch, plan.system)
             self._write(first_record(plan, node=launch.node, is_anew=is_anew), clock=0)
         if launch.node in plan.attackers:
             self._write(attacks(plan.config), clock=0)

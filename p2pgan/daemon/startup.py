@@ -26,6 +26,7 @@ from p2pgan.node.saving import NodePlace, Resumption, write_checkpoint
 from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.loaded import LoadedPlan
+from p2pgan.plan.systems import System
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, VectorReceived
@@ -98,7 +99,7 @@ def place_of(
     """
     directory = RunDirectory(launch.directory)
     checkpoint, resumption = directory.checkpoint(launch.node), None
-    if restores_checkpoint(launch, plan):
+    if restores_checkpoint(launch, plan.system):
         resumption = Resumption.newest(checkpoint, plan.model)
         if resumption is None:
             start = "this run's first generator" if launch.config.start_from else "the beginning"
@@ -126,12 +127,12 @@ def _has_taken_part(launch: Launch) -> bool:
     return any(isinstance(record.body, VectorReceived) for record in records)
 
 
-def restores_checkpoint(launch: Launch, plan: LoadedPlan) -> bool:
+def restores_checkpoint(launch: Launch, system: System) -> bool:
     """Returns whether the node should load its own checkpoint at startup.
 
     A resumed worker does not, since it gets its state from the coordinator.
     """
-    return launch.resume and plan.system.is_owner(launch.node)
+    return launch.resume and system.is_owner(launch.node)
 
 
 def keyring_of(launch: Launch, overlay: Overlay, say: Say) -> Keyring | None:

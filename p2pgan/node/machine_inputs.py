@@ -266,7 +266,7 @@ def _takes_views(plan: Plan) -> bool:
 
 
 def with_partial_views(
-    settings: PeerSettings, plan: Plan, place: NodePlace, known: KnownMembers, timing: Timing
+    settings: PeerSettings, run: RunConfig, place: NodePlace, known: KnownMembers, timing: Timing
 ) -> PeerSettings:
     """Returns a peer's settings, changed so that it tracks only a few other nodes.
 
@@ -275,8 +275,8 @@ def with_partial_views(
     passive one. A node that joins later starts with the node that admitted it, and the nodes which
     that one listed.
     """
-    config, base, us = plan.config.membership, known.base, place.node
-    rng = stream(plan.config.seed, us, "probes")
+    config, base, us = run.membership, known.base, place.node
+    rng = stream(run.seed, us, "probes")
     if known.members:
         others = {row.node: row.address for row in known.members if row.node != us}
         neighbors, address = tuple(others)[:1], known.address

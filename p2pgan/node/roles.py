@@ -264,7 +264,7 @@ def _with_members(
     """Adds failure detection and joining, unless they are off or the peer has no neighbors."""
     timing = timing_of(plan.config.membership, "lan")
     if timing is not None and has_partial_views(plan):
-        return with_partial_views(settings, plan, place, known, timing)
+        return with_partial_views(settings, plan.config, place, known, timing)
     if timing is None or not settings.neighbors:
         return settings
     views = known.views or Views(known.base, mend=plan.config.membership.mend)

@@ -36,6 +36,9 @@ from p2pgan.protocol.vectors.gate import NO_COPY
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
 
+_SPEED_MAX = 1000
+"""About the most iterations that a node makes in a second."""
+
 
 class VectorEncoder:
     """Encodes a node's network weights for sending, with the compression that the run uses.
@@ -155,7 +158,13 @@ def _gate(
 
     `pieces_of` and `read` are passed to `inspection`.
     """
-    return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds_max)
+    return inspection(plan.config.gate.norm, pieces_of, read, rounds_max(plan))
+
+
+def rounds_max(plan: Plan) -> int:
+    """Returns the highest round that a peer can credibly claim to have reached."""
+    iterations = min(plan.config.iterations, _SPEED_MAX * plan.limit_s)
+    return math.ceil(iterations / plan.exchange_every)
 
 
 def _stride(plan: Plan, net: Net) -> float:

@@ -334,7 +334,8 @@ class LoadedPlan(Plan):
             given=self.given_vectors.get("G"),
             is_secret=self.secret is not None,
         )
-        return self.model.family.task(self.images_of(nodes), setup)
+        task: Task | None = self.model.family.task(self.images_of(nodes), setup)
+        return task
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:
         """Returns each node's buffer of generated images that its discriminator is shown as real.

@@ -8,7 +8,6 @@ import math
 import zlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
-from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import accumulate
@@ -30,7 +29,7 @@ from p2pgan.gan.models import model
 from p2pgan.gan.modules.task_network import as_started
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.scoring.sums import SharedReference
-from p2pgan.gan.size_table import SizeTable, counts_guarded
+from p2pgan.gan.size_table import SizeTable
 from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing import attacks
 from p2pgan.mixing.algorithms import Algorithm
@@ -73,9 +72,6 @@ def layers_of(net: Net, network: Network) -> dict[str, slice]:
 _AVERAGING_MIN = 10
 """Minimum rounds of the last step for asynchronous nodes. They mix a vector one round after it was
 sent, so they need several rounds even on a complete overlay."""
-
-_SPEED_MAX = 1000
-"""About the most iterations that a node makes in a second."""
 
 _SLOW_LINK_COPIES = 16
 """The most neighbors to which a peer sends changes on a slow link."""
@@ -250,16 +246,6 @@ class Plan(ABC):
         table = self.size_table
         return self.model.family.for_site(generator_P, table, node) if table else generator_P
 
-    def mixing(
-        self, net: Net, own_P: Tensor, arrivals: Mapping[str, Tensor]
-    ) -> AbstractContextManager[None]:
-        """Returns a context manager to wrap the overwriting of `own_P` with received weights.
-
-        It protects what the senders in `arrivals` may not overwrite: under robust aggregation,
-        other sites' image counts.
-        """
-        return counts_guarded(self.size_table, net, own_P, arrivals)
-
     @cached_property
     def system(self) -> System:
         return system_of(self.config, self.algorithm)
@@ -300,12 +286,6 @@ class Plan(ABC):
     def limit_s(self) -> float:
         """The time after which nodes at their own pace stop training; infinite if there is none."""
         return 60 * (self.config.minutes or math.inf)
-
-    @property
-    def rounds_max(self) -> int:
-        """The highest round that a peer can credibly claim to have reached."""
-        iterations = min(self.config.iterations, _SPEED_MAX * self.limit_s)
-        return math.ceil(iterations / self.exchange_every)
 
     @property
     def timed_scores(self) -> int:

@@ -13,6 +13,7 @@ from p2pgan.config.toml import with_settings
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import OverlayError
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.node.vectors import rounds_max
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.plan import classes_of, overlay_of
@@ -142,8 +143,8 @@ def test_a_time_limit_bounds_the_rounds_that_a_peer_can_claim():
         unchecked(minutes=2, exchange_every=10),
         unchecked(iterations=41, exchange_every=10),
     )
-    assert (timed.limit_s, timed.rounds_max) == (120, 120 * 1000 / 10)
-    assert (counted.limit_s, counted.rounds_max) == (math.inf, 5)
+    assert (timed.limit_s, rounds_max(timed)) == (120, 120 * 1000 / 10)
+    assert (counted.limit_s, rounds_max(counted)) == (math.inf, 5)
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,8 @@ import typing
 from collections.abc import Mapping
 from pathlib import Path
 
-from p2pgan.config.daemon import Preset
 from tools.reliability.chaos import TooLate
-from tools.reliability.runs import Asked, Row
+from tools.reliability.runs import Asked, Preset, Row
 
 
 def measured(prog: str, rows: Mapping[str, Row]) -> int:

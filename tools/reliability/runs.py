@@ -5,11 +5,11 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import msgspec
 
-from p2pgan.config.daemon import MembershipConfig, Preset
+from p2pgan.config.daemon import MembershipConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, to_tables, with_settings
 from p2pgan.config.training import ScoreConfig
@@ -17,6 +17,8 @@ from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.paths import data_dir
 from tools.defaults import best_settings
 from tools.reliability.chaos import Chaos, chaos
+
+Preset = Literal["local", "lan", "wan"]
 
 ENDLESS: Final = 10**8
 """Iterations; the nodes are stopped."""

@@ -420,7 +420,9 @@ class CohortWork(ScoredWork):
         for net in arrival.nets:
             vector_E = self._vector(arrival, net)
             with (
-                self._plan.mixing(net, self._own(net), {arrival.peer: vector_E}),
+                counts_guarded(
+                    self._plan.size_table, net, self._own(net), {arrival.peer: vector_E}
+                ),
                 self._rows_kept(net, self._own(net), [vector_E], is_adopted=True),
             ):
                 self._own(net).copy_(vector_E)
