@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -12,6 +13,7 @@ from p2pgan.cli.app import app
 from p2pgan.comparison.comparing import timed
 from p2pgan.config.toml import with_settings
 from p2pgan.images.joint import critic
+from p2pgan.plan import settling
 from p2pgan.plan.prepare import prepare
 from p2pgan.request.briefing import Forecast, brief
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -61,6 +63,13 @@ def begun(tmp_path, monkeypatch):
     monkeypatch.setattr(Simulation, "__init__", begin)
     monkeypatch.setattr("p2pgan.comparison.comparing.timed", plan)
     return settings
+
+
+def test_the_smaller_batch_needs_no_second_reading_of_the_images(begun, monkeypatch):
+    gathered = Mock(wraps=settling.gathered)
+    monkeypatch.setattr(settling, "gathered", gathered)
+    assert begun("train north --minutes 0.5").batch_size == 6
+    assert gathered.call_count == 1
 
 
 @pytest.mark.sampled

@@ -8,7 +8,10 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
 from p2pgan.plan.length import Length
+from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.lockstep.simulation import processor_s
 from p2pgan.sim.lockstep.time_limit import ProcessorLimit
 
@@ -49,6 +52,25 @@ def test_without_minutes_a_run_keeps_its_iterations():
     run = Rounds(100, 7)
     run.play(ProcessorLimit(0), lambda done: 1000.0)
     assert run.iterations == 100
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("algorithm", ["gossip", "md-gan"])
+@pytest.mark.parametrize("total", [25, 55])
+def test_a_run_with_a_corrected_length_ends_like_one_planned_so(tmp_path, algorithm, total):
+    def played(iterations, name):
+        settings = {"algorithm": algorithm, "nodes": 2, "exchange_every": 10, "device": "cpu"}
+        settings |= {"iterations": iterations, "score.samples": 20, "score.every": 2}
+        config = with_settings(RunConfig(), settings)
+
+        def correct(simulation):
+            if simulation.round == 1:
+                simulation.end_at(total)
+
+        summary = simulate(config, tmp_path, tmp_path / name, correct).summary
+        return [summary[key] for key in ("iterations", "rounds", "scores", "outcome")]
+
+    assert played(40, "corrected") == played(total, "planned")
 
 
 def _work(channel):
