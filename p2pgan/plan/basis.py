@@ -39,9 +39,9 @@ class Basis(NamedTuple):
     """The input of `settling.settled`. It is gathered once, as it takes reading the images."""
 
     asked: RunConfig
-    given: Collection[str]
-    """The keys that `virtual.preset` leaves alone even at their default values."""
     clock: Clock | None
     facts: RunFacts
     streams: Mapping[str, Stream]
     code: CodeFacts | None = None
+    given: Collection[str] = ()
+    """The keys that `virtual.preset` leaves alone even at their default values."""

@@ -26,7 +26,6 @@ def prepare(
     *,
     is_coordinator: bool = False,
     clock: Clock | None = None,
-    given: Collection[str] = (),
     _training: int | None = None,
 ) -> LoadedPlan:
     """Checks a configuration, loads its images, and returns the run ready to train.
@@ -38,7 +37,6 @@ def prepare(
         say: receives notes about a node's own images, to show only to their owner.
         is_coordinator: whether this process is a coordinator, which needs no images.
         clock: how the nodes will be run, such as `lockstep`; `None` if nothing will be trained.
-        given: the keys that `virtual.preset` leaves alone even at their default values.
         _training: how many nodes this process trains, for which a GPU must have room. By default
             it is one under `torchrun`, and else all.
     Raises:
@@ -46,7 +44,7 @@ def prepare(
     """
     if _training != 0:
         model_kind(config.model).check_trainable()
-    basis = basis_of(config, data_dir, say, is_coordinator=is_coordinator, clock=clock, given=given)
+    basis = basis_of(config, data_dir, say, is_coordinator=is_coordinator, clock=clock)
     return _tried(basis, say, _training)
 
 
@@ -86,10 +84,13 @@ def prepare_all(
 ) -> LoadedPlan:
     """Builds the plan like `prepare`, for a run with all nodes on this machine.
 
+    `virtual.preset` leaves the keys in `given` as they are.
+
     Raises:
         ConfigError: also for `data` with several nodes, which would all train on the same images.
     """
-    plan = prepare(config, data_dir, say, clock=clock, given=given)
+    model_kind(config.model).check_trainable()
+    plan = _tried(basis_of(config, data_dir, say, clock=clock)._replace(given=given), say, None)
     if config.data is not None and len(plan.nodes) > 1:
         raise ConfigError(
             message=f"`data` holds one node's images, but there are {len(plan.nodes)} nodes",

@@ -8,7 +8,7 @@ what a user's model does with real examples (`task_trial.py`), and the machine's
 """
 
 import secrets
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -55,7 +55,6 @@ def basis_of(
     *,
     is_coordinator: bool = False,
     clock: Clock | None = None,
-    given: Collection[str] = (),
     stored: Sequence[Split] | None = None,
 ) -> Basis:
     """Checks the settings as they are asked, and reads the run's overlay and images."""
@@ -63,12 +62,12 @@ def basis_of(
     facts = gathered(asked, data_dir, say, stored, is_coordinator=is_coordinator)
     is_task = model(asked.model or "").step == "own"
     streams = streams_of(asked, facts.overlay.nodes) if is_task else {}
-    return Basis(asked, given, clock, facts, streams)
+    return Basis(asked, clock, facts, streams)
 
 
 def settled(basis: Basis, placement: Placement = ON_CPU) -> LoadedPlan:
     """Resolves the settings by the facts, and returns the plan."""
-    asked, given, clock, facts, streams, code = basis
+    asked, clock, facts, streams, code, given = basis
     overlay, images = facts.overlay, facts.images
     shards = {node: training for node, (training, _) in images.sites.items()}
     config = _of_facts(asked, facts._replace(classes=code.classes) if code else facts)

@@ -184,8 +184,8 @@ def test_config_shows_what_a_run_stores(sites, tmp_path, way, kind, algorithm):
 
 
 def test_train_prepares_its_run_once(sites, tmp_path, monkeypatch):
-    calls, real = [], prepare.prepare
-    monkeypatch.setattr(prepare, "prepare", lambda *a, **k: calls.append(1) or real(*a, **k))
+    calls, real = [], prepare.basis_of
+    monkeypatch.setattr(prepare, "basis_of", lambda *a, **k: calls.append(1) or real(*a, **k))
     p2pgan.train(*sites["color"], iterations=2, score=QUICK, out=tmp_path / "run", progress=False)
     assert len(calls) == 1
 
