@@ -20,10 +20,12 @@ class Standing:
     class plan:  # noqa: N801
         config = RunConfig(dataset="sites:three", batch_size=8)
         shards: ClassVar = {"a": range(300), "b": range(300), "c": range(300)}
-        rounds = 4
         nodes = ("a", "b", "c")
         round_nodes = 3
         scorer_name = "digits"
+
+    class length:  # noqa: N801
+        rounds, iterations = 4, RunConfig().iterations
 
     class score:  # noqa: N801
         fid, ms = 20.0, 3.0

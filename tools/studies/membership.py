@@ -158,7 +158,7 @@ class Listening(MdGanLockstep):
 def in_split_runs(experiment: LoadedPlan) -> list[Leak]:
     """From discriminators that move, and from feedback, after the last round."""
     with unrecorded(Listening, experiment) as run:
-        for _ in range(experiment.rounds):
+        for _ in range(experiment.length.rounds):
             run._play_round()  # after the last one nothing moves
     (panel,) = run._panels
     vectors_NP = panel.vectors().clone()

@@ -54,7 +54,7 @@ def rounds_of(experiment: LoadedPlan) -> Iterator[Sent]:
     """Plays a run and shows what every node sends, the networks at the start first."""
     with unrecorded(Overheard, experiment) as run:
         yield run.sent
-        for _ in range(experiment.rounds):
+        for _ in range(experiment.length.rounds):
             run._play_round()
             yield run.sent
 
