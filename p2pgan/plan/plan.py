@@ -8,11 +8,9 @@ import math
 import zlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
-from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import accumulate
-from typing import Self
 
 import numpy as np
 from torch import Tensor
@@ -23,7 +21,6 @@ from p2pgan.compression.formats import Codec
 from p2pgan.compression.sparse import Copies, SparseCodec
 from p2pgan.config.image_form import aspect_text, ratio_of
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import with_settings
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.hardware import cores
@@ -32,7 +29,7 @@ from p2pgan.gan.models import model
 from p2pgan.gan.modules.task_network import as_started
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.scoring.sums import SharedReference
-from p2pgan.gan.size_table import SizeTable, counts_guarded
+from p2pgan.gan.size_table import SizeTable
 from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing import attacks
 from p2pgan.mixing.algorithms import Algorithm
@@ -45,6 +42,7 @@ from p2pgan.mixing.permutations import Permutations
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.plan.inheritance import carried_settings
+from p2pgan.plan.length import Length
 from p2pgan.plan.slots import size_table_of
 from p2pgan.plan.systems import System, system_of
 from p2pgan.protocol.links.handshake import Listed, listed
@@ -71,14 +69,9 @@ def layers_of(net: Net, network: Network) -> dict[str, slice]:
     return {names[place]: slice(ends[place], ends[place + 1]) for place in sorted(names)}
 
 
-_OF_TIME = frozenset({"iterations", "score.every", "score.times", "score.samples"})
-
 _AVERAGING_MIN = 10
 """Minimum rounds of the last step for asynchronous nodes. They mix a vector one round after it was
 sent, so they need several rounds even on a complete overlay."""
-
-_SPEED_MAX = 1000
-"""About the most iterations that a node makes in a second."""
 
 _SLOW_LINK_COPIES = 16
 """The most neighbors to which a peer sends changes on a slow link."""
@@ -134,15 +127,6 @@ class Plan(ABC):
 
         `everybody` holds the pooled feature statistics of all nodes' test images, for a second FID.
         """
-
-    def retimed(self, values: Mapping[str, int]) -> Self:
-        """Returns the plan with another length, or with other times and sizes of its scores.
-
-        A time limit changes these once the machine's speed is known, and again while a run in
-        lockstep trains. Neither the images nor the networks depend on them.
-        """
-        assert values.keys() <= _OF_TIME
-        return replace(self, config=with_settings(self.config, values)) if values else self
 
     @property
     def counts_samples(self) -> bool:
@@ -262,16 +246,6 @@ class Plan(ABC):
         table = self.size_table
         return self.model.family.for_site(generator_P, table, node) if table else generator_P
 
-    def mixing(
-        self, net: Net, own_P: Tensor, arrivals: Mapping[str, Tensor]
-    ) -> AbstractContextManager[None]:
-        """Returns a context manager to wrap the overwriting of `own_P` with received weights.
-
-        It protects what the senders in `arrivals` may not overwrite: under robust aggregation,
-        other sites' image counts.
-        """
-        return counts_guarded(self.size_table, net, own_P, arrivals)
-
     @cached_property
     def system(self) -> System:
         return system_of(self.config, self.algorithm)
@@ -297,9 +271,11 @@ class Plan(ABC):
         return self.config.exchange_every
 
     @property
-    def rounds(self) -> int:
-        """The number of rounds. The last one may be shorter, and also ends with an exchange."""
-        return -(-self.config.iterations // self.exchange_every)
+    def length(self) -> Length:
+        """The length with which the run begins."""
+        score = self.config.score
+        every = 0 if self.timed_scores else score.every
+        return Length(self.config.iterations, self.exchange_every, every, score.times)
 
     @property
     def round_max(self) -> int:
@@ -310,12 +286,6 @@ class Plan(ABC):
     def limit_s(self) -> float:
         """The time after which nodes at their own pace stop training; infinite if there is none."""
         return 60 * (self.config.minutes or math.inf)
-
-    @property
-    def rounds_max(self) -> int:
-        """The highest round that a peer can credibly claim to have reached."""
-        iterations = min(self.config.iterations, _SPEED_MAX * self.limit_s)
-        return math.ceil(iterations / self.exchange_every)
 
     @property
     def timed_scores(self) -> int:
@@ -386,7 +356,7 @@ class Plan(ABC):
             code=self.algorithm.own,
             first=first,
             seed=self.config.seed,
-            rounds=self.rounds,
+            rounds=self.length.rounds,
             layers={net: layers_of(net, one) for net, one in self.model.networks.items()},
         )
 
@@ -561,19 +531,6 @@ class Plan(ABC):
         rng = stream(self.config.seed, EVERYONE, "rehearsal")
         rehearsed = rounds(draw, self.overlay.neighbor_indices(), rng)
         return max(rehearsed, _AVERAGING_MIN) if self.config.final == "average" else rehearsed
-
-    @property
-    def score_every(self) -> int:
-        """The rounds between scores; 0 if no round but the last is scored by its number."""
-        score = self.config.score
-        if score.every is not None:
-            return score.every
-        return 0 if self.timed_scores else max(1, round(self.rounds / score.times))
-
-    def is_scored(self, round_: int) -> bool:
-        """Whether generators are scored after `round_` (counted from 1). The last always is."""
-        every = self.score_every
-        return round_ >= self.rounds or (every > 0 and round_ % every == 0)
 
 
 def model_of(config: RunConfig) -> Model:

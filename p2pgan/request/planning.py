@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from p2pgan.config.model_kind import model_kind
+from p2pgan.config.presets import overruling
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, with_settings
 from p2pgan.data.datasets import has_own, is_public
@@ -29,6 +30,7 @@ from p2pgan.plan.loaded import LoadedPlan
 from p2pgan.plan.plan import Plan
 from p2pgan.plan.prepare import prepare, prepare_all
 from p2pgan.plan.resolver import Resolved, fetch_model_weights, resolve
+from p2pgan.plan.settling import after_trial
 from p2pgan.plan.situation import Situation, Way
 from p2pgan.plan.validation import failure_warning
 from p2pgan.request.briefing import Forecast, brief, is_instant, tell_counts
@@ -81,6 +83,14 @@ class Request:
     """Whether the plan is to be run, so that its scorer is needed."""
     title: str = "this run"
     """What warnings call it."""
+
+    @property
+    def chosen_keys(self) -> Collection[str]:
+        """The `given` keys, without those that a stored run lists whether or not it chose them."""
+        if not self.sources.is_stored:
+            return self.given
+        stored = flat(self.sources.given()).keys() - flat(replace(self.sources, file=None).given())
+        return {*self.given} - stored
 
     @classmethod
     def of(cls, sources: Sources, clock: Clock, *beneath: Layer) -> Request:
@@ -147,7 +157,7 @@ def plan_run(
         check_open_length(config)
     tell = say if daemon else _of_images(config, briefing, is_timed=bool(minutes))
     with reading_progress(briefing or unheard):
-        plan = prepared(config, clock, tell, daemon)
+        plan = prepared(config, clock, tell, daemon, given=chosen.values)
     if line := request.sources.unread(config, clock):  # a refusal of the settings comes first
         say(line)
     if not isinstance(plan, LoadedPlan):
@@ -157,7 +167,7 @@ def plan_run(
         say(line)
     if not daemon:
         tell_counts(plan, tell)
-    plan, forecast, fitted = _in_time(plan, config, replace(request, minutes=minutes), tell)
+    plan, forecast, fitted = _in_time(plan, replace(request, minutes=minutes), tell)
     if request.will_start:
         plan.load_scorer()
     if request.is_processor_time:  # a comparison tells the time of all its runs at once
@@ -203,15 +213,24 @@ def choose_settings(request: Request, say: Say, *, fetches: bool = True) -> Reso
         chosen.override(
             overlay_properties(chosen.config, request.given, say), "the overlay states it"
         )
+        chosen.override(overruling(config.virtual, request.chosen_keys), "you have set it")
     if request.clock == "daemons" and not daemon:
         chosen.override(on_one_machine(config), "all nodes are on this machine")
     return chosen
 
 
 def prepared(
-    config: RunConfig, clock: Clock, say: Say = unheard, daemon: Daemon | None = None
+    config: RunConfig,
+    clock: Clock,
+    say: Say = unheard,
+    daemon: Daemon | None = None,
+    *,
+    given: Collection[str] = (),
 ) -> Plan:
-    """Reads the images of a run whose settings are chosen, and checks it against its clock."""
+    """Reads the images of a run whose settings are chosen, and checks it against its clock.
+
+    `virtual.preset` leaves the keys in `given` as they are.
+    """
     if daemon is not None:
         is_hub = daemon.node == COORDINATOR
         plan = prepare(config, data_dir(), say, is_coordinator=is_hub, clock=clock, _training=1)
@@ -221,7 +240,7 @@ def prepared(
     if clock == "virtual":
         from p2pgan.sim.virtual import run as virtual  # a run imports only its own simulator
 
-        return virtual.prepared(config, data_dir(), say)
+        return virtual.prepared(config, data_dir(), say, given)
     from p2pgan.sim.lockstep import run as lockstep
 
     return lockstep.prepared(config, data_dir(), clock, say)
@@ -237,19 +256,19 @@ def _of_images(config: RunConfig, briefing: Say | None, *, is_timed: bool) -> Sa
 
 
 def _in_time(
-    plan: LoadedPlan, config: RunConfig, request: Request, say: Say
+    plan: LoadedPlan, request: Request, say: Say
 ) -> tuple[LoadedPlan, Forecast | None, Collection[str]]:
-    """Fits a plan that was prepared from `config` to its time limit, by its speed on this machine.
+    """Chooses what fits a run's time limit, by the speed of `plan` on this machine.
 
-    Returns the plan, its speed if all its nodes train here in lockstep, and the keys that changed.
+    Returns the plan to run, its speed if all nodes train here in lockstep, and the chosen keys.
     """
     daemon, given = request.daemon, {*request.given, *flat(request.sources.given())}
-    values: dict[str, Any] = {}
+    config, values = plan.config, dict[str, int]()
     if daemon is not None:  # sites must agree on the batch, so it does not depend on their speed
         is_fresh = request.is_new or daemon.joins
         if config.minutes and is_fresh and plan.system.is_owner(daemon.node):
             values = fewer_scorings(plan, plan.limit_s, given)
-        return plan.retimed(values), None, values
+        return after_trial(plan, values), None, values
     # `up` keeps its time limit in the settings, and its daemons share this machine's cores.
     is_up = request.clock == "daemons" and not is_public(config)
     if not (minutes := config.minutes if is_up else request.minutes):
@@ -257,16 +276,15 @@ def _in_time(
     forecast = Forecast.of(plan)
     limit_s = 60 * minutes / (forecast.cores if request.is_processor_time else 1)
     if batch := smaller_batch(forecast, limit_s, given):
-        smaller = prepared(with_settings(config, batch), request.clock)
-        assert isinstance(smaller, LoadedPlan)
-        plan, forecast = smaller, Forecast.of(smaller)
+        plan = after_trial(plan, batch)
+        forecast = Forecast.of(plan)
     if is_up:
         values = fewer_scorings(plan, plan.limit_s, given, is_one_node=False)
     elif request.is_processor_time:
         values = length_in_processor_time(forecast, minutes, given)
     else:
         values = length_in_time(forecast, minutes, given, say)
-    plan = plan.retimed(values)
+    plan = after_trial(plan, values)
     return plan, replace(forecast, plan=plan), {*batch, *values}
 
 

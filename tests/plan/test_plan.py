@@ -13,6 +13,7 @@ from p2pgan.config.toml import with_settings
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import OverlayError
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.node.vectors import rounds_max
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.plan import classes_of, overlay_of
@@ -36,7 +37,7 @@ def real(name, **settings):
 )
 def test_the_last_round_may_be_shorter(iterations, every, rounds):
     design = made_up(iterations=iterations, exchange_every=every)
-    assert (design.exchange_every, design.rounds) == (every, rounds)
+    assert (design.exchange_every, design.length.rounds) == (every, rounds)
 
 
 @pytest.mark.parametrize(
@@ -51,8 +52,8 @@ def test_the_last_round_may_be_shorter(iterations, every, rounds):
 )
 def test_scores_are_due_now_and_then_and_at_the_end(every, rounds, scored):
     design = made_up(iterations=10 * rounds, exchange_every=10, score=ScoreConfig(every=every))
-    assert [r for r in range(1, rounds + 1) if design.is_scored(r)] == scored
-    assert design.is_scored(rounds + 1), "rounds of a last step count on"
+    assert [r for r in range(1, rounds + 1) if design.length.is_scored(r)] == scored
+    assert design.length.is_scored(rounds + 1), "rounds of a last step count on"
 
 
 @pytest.mark.parametrize(
@@ -142,8 +143,8 @@ def test_a_time_limit_bounds_the_rounds_that_a_peer_can_claim():
         unchecked(minutes=2, exchange_every=10),
         unchecked(iterations=41, exchange_every=10),
     )
-    assert (timed.limit_s, timed.rounds_max) == (120, 120 * 1000 / 10)
-    assert (counted.limit_s, counted.rounds_max) == (math.inf, 5)
+    assert (timed.limit_s, rounds_max(timed)) == (120, 120 * 1000 / 10)
+    assert (counted.limit_s, rounds_max(counted)) == (math.inf, 5)
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,10 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import with_settings
+from p2pgan.plan.length import Length
+from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.lockstep.simulation import processor_s
 from p2pgan.sim.lockstep.time_limit import ProcessorLimit
 
@@ -16,19 +20,16 @@ class Rounds:
     """Stands in for a simulation whose iterations cost known seconds."""
 
     def __init__(self, iterations, every):
-        self.plan = SimpleNamespace(config=SimpleNamespace(), exchange_every=every)
-        self.plan.config.iterations = iterations
+        self.length = Length(iterations, every, 0, 1)
         self.costs, self.iterations, self.round = SimpleNamespace(processor_s=0.0), 0, 0
 
-    def replan(self, rounds, iterations):
-        every = self.plan.exchange_every
-        assert self.round < rounds
-        assert (rounds - 1) * every < iterations <= rounds * every
-        self.plan.config.iterations = iterations
+    def end_at(self, iterations):
+        self.length = self.length._replace(iterations=iterations)
+        assert self.round < self.length.rounds
 
     def play(self, limit, cost_s):
-        while left := self.plan.config.iterations - self.iterations:
-            count = min(left, self.plan.exchange_every)
+        while left := self.length.iterations - self.iterations:
+            count = min(left, self.length.exchange_every)
             self.costs.processor_s += sum(
                 map(cost_s, range(self.iterations, self.iterations + count))
             )
@@ -51,6 +52,25 @@ def test_without_minutes_a_run_keeps_its_iterations():
     run = Rounds(100, 7)
     run.play(ProcessorLimit(0), lambda done: 1000.0)
     assert run.iterations == 100
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("algorithm", ["gossip", "md-gan"])
+@pytest.mark.parametrize("total", [25, 55])
+def test_a_run_with_a_corrected_length_ends_like_one_planned_so(tmp_path, algorithm, total):
+    def played(iterations, name):
+        settings = {"algorithm": algorithm, "nodes": 2, "exchange_every": 10, "device": "cpu"}
+        settings |= {"iterations": iterations, "score.samples": 20, "score.every": 2}
+        config = with_settings(RunConfig(), settings)
+
+        def correct(simulation):
+            if simulation.round == 1:
+                simulation.end_at(total)
+
+        summary = simulate(config, tmp_path, tmp_path / name, correct).summary
+        return [summary[key] for key in ("iterations", "rounds", "scores", "outcome")]
+
+    assert played(40, "corrected") == played(total, "planned")
 
 
 def _work(channel):
