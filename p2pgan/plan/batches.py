@@ -195,9 +195,8 @@ class ShardBatches:
     ) -> None:
         home = device if data.images.nbytes <= _ON_GPU_BYTES_MAX else torch.device("cpu")
         self._images = torch.from_numpy(data.images).to(home)
-        self._labels = torch.from_numpy(data.labels if data.targets is None else data.targets).to(
-            home
-        )
+        targets = data.labels if data.targets is None else data.targets
+        self._labels = torch.from_numpy(targets).to(home)
         self.samplers, self._device = samplers, device
         self._pixels_at_once = PIXELS_AT_ONCE * (1 if device.type == "cpu" else GPU_AT_ONCE)
 

@@ -55,14 +55,14 @@ def prepare_results(
 
     The result serves for scores, audits and pictures, and trains nothing.
     """
-    return _tried(basis_of(config, data_dir, say, stored=stored), say, training=0)
+    return _tried(basis_of(config, data_dir, say, stored=stored), say, 0, is_stored=True)
 
 
-def _tried(basis: Basis, say: Say, training: int | None) -> LoadedPlan:
+def _tried(basis: Basis, say: Say, training: int | None, *, is_stored: bool = False) -> LoadedPlan:
     """Places a run on its device, and tries a user's model and the room for `training` nodes."""
     plan, clock = settled(basis), basis.clock
     plan = replace(plan, placement=placement_of(plan.config))
-    if code := task_trial.code_facts(plan, clock, say):
+    if code := task_trial.code_facts(plan, clock, say, is_stored=is_stored):
         plan = settled(basis._replace(code=code), plan.placement)
     config, pair, shards = plan.config, plan.model, plan.shards
     if training is None:

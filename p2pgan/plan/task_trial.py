@@ -73,10 +73,15 @@ class _Unread(Tensor):
         return super().__torch_function__(func, types, args, kwargs)  # type: ignore[no-untyped-call]
 
 
-def code_facts(plan: LoadedPlan, clock: Clock | None, say: Say) -> CodeFacts | None:
-    """Tries the user's model of `plan`; `None` if the model is built in."""
+def code_facts(
+    plan: LoadedPlan, clock: Clock | None, say: Say, *, is_stored: bool
+) -> CodeFacts | None:
+    """Tries the user's model of `plan`; `None` if the model is built in.
+
+    The search for state that training would lose is slow, and a stored run has passed it.
+    """
     if plan.model.step == "own":
-        return _of_task(plan, clock, say)
+        return _of_task(plan, clock, say, is_stored=is_stored)
     if not plan.model.outline:
         return None
     dataset, classes = plan.dataset, plan.config.classes
@@ -86,7 +91,7 @@ def code_facts(plan: LoadedPlan, clock: Clock | None, say: Say) -> CodeFacts | N
     return CodeFacts(_adapted(plan), dataset, classes, {})
 
 
-def _of_task(plan: LoadedPlan, clock: Clock | None, say: Say) -> CodeFacts:
+def _of_task(plan: LoadedPlan, clock: Clock | None, say: Say, *, is_stored: bool) -> CodeFacts:
     """Tries a user's `Task`.
 
     Raises:
@@ -112,7 +117,8 @@ def _of_task(plan: LoadedPlan, clock: Clock | None, say: Say) -> CodeFacts:
         found = CodeFacts(plan.model, plan.dataset, plan.config.classes, {})
         if batch is None:  # a coordinator may have no data
             return found
-        found = found._replace(averages=trial.check(clock))
+        if not is_stored:
+            found = found._replace(averages=trial.check(clock))
         if plan.streams:
             return found._replace(dataset=_with_classes_of_streams(plan, trial.reads_labels))
         return found._replace(classes=_one_class_list(plan, trial.reads_labels, say))
