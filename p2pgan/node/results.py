@@ -7,7 +7,6 @@ from typing import Any, NamedTuple
 import torch
 
 from p2pgan.config.toml import to_tables
-from p2pgan.gan.checkpoint import load
 from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.scoring.quality import MeasuredQuality
 from p2pgan.guarantee import read_ledger
@@ -21,6 +20,7 @@ from p2pgan.plan.plan import Plan
 from p2pgan.record.outcome import Facts
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Agreed, Problem, Scores, VectorSent
+from p2pgan.results.conclusion import LastNetworks
 from p2pgan.results.summary import LastStepResult, Outcome, Standings, summary
 from p2pgan.types import COORDINATOR, Net
 from p2pgan.views.summary import RunState, gate_warnings
@@ -60,6 +60,7 @@ def sum_up(
     facts = new_facts(plan, {node: neighbors_of(plan, overlay, node) for node in overlay.nodes})
     state = RunState.read(directory, facts=facts)
     logged = state.summary()
+    last = LastNetworks(directory, plan.model)
     busy_s, counted = simulated or Simulated()
     if isinstance(plan, LoadedPlan):
         plan.read_local_states({node: directory.checkpoint(node) for node in plan.nodes})
@@ -77,8 +78,8 @@ def sum_up(
         standing=Standings(
             scores=[(node.fid, node.ms) for node in logged.counted],
             of_all=[node.of_all for node in logged.counted if node.of_all is not None],
-            consensus=consensus(plan, directory, counted),
-            quality={} if interrupted else quality(plan, directory),
+            consensus=consensus(plan, last, counted),
+            quality={} if interrupted else quality(plan, last),
             recognition={
                 node: known
                 for node, known in logged.recognition.items()
@@ -100,7 +101,7 @@ def sum_up(
             for node, cause in (failed or {}).items()
         ],
     )
-    base = summary(directory, plan, outcome)
+    base = summary(directory, plan, outcome, last)
     if outcome.last_step is not None and not interrupted:
         apart = (one["nodes"] for one in base["outcome"]["problems"] if one["code"] == "apart")
         base["final"]["apart"] = [node for nodes in apart for node in nodes]
@@ -173,7 +174,7 @@ def last_step(
 
 
 def consensus(
-    plan: Plan, directory: RunDirectory, counted: Collection[str] | None = None
+    plan: Plan, last: LastNetworks, counted: Collection[str] | None = None
 ) -> dict[Net, float]:
     """Returns how far the nodes' saved weights are from each other, for each network.
 
@@ -185,22 +186,19 @@ def consensus(
     if not nets:
         return {}
     nodes = [node for node in plan.nodes if counted is None or node in counted]
-    model = plan.model
     if "G" not in nets:
         assert isinstance(plan, LoadedPlan), "discriminators without data"
         parties = Parties(plan)
-        model = parties.model(0)
-        nodes = [node for node in nodes if directory.checkpoint(node).is_file()]
+        last, nodes = LastNetworks(last.directory, parties.model(0)), last.among(nodes)
         if len(parties.kinds) > 1 or len(nodes) < parties.discriminators:
             return {}
-    paths = [directory.checkpoint(node) for node in nodes]
-    if not paths or not all(path.is_file() for path in paths):
+    if not nodes or last.among(nodes) != nodes:
         return {}
-    saved = [load(path, model).vectors for path in paths]
+    saved = [last[node].vectors for node in nodes]
     return {net: consensus_distance(torch.stack([v[net] for v in saved])) for net in nets}
 
 
-def quality(plan: Plan, directory: RunDirectory) -> dict[str, MeasuredQuality]:
+def quality(plan: Plan, last: LastNetworks) -> dict[str, MeasuredQuality]:
     """Measures the final image quality of the nodes' saved generators, and returns it by node.
 
     Only the nodes selected for this measurement are included, if they have a checkpoint. The result
@@ -210,9 +208,4 @@ def quality(plan: Plan, directory: RunDirectory) -> dict[str, MeasuredQuality]:
         return {}
     assert isinstance(plan, LoadedPlan), "quality needs real networks and data"
     measured = plan.system.owners(plan.scoring.measured_nodes)
-    saved = {node: directory.checkpoint(node) for node in measured}
-    return {
-        node: plan.scoring.quality(load(path, plan.model).generator, node)
-        for node, path in saved.items()
-        if path.is_file()
-    }
+    return {node: plan.scoring.quality(last[node].generator, node) for node in last.among(measured)}

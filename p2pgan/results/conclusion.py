@@ -5,8 +5,9 @@ Shape letters: K images, C H W image, P values of a network.
 
 import math
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from typing import Final, Literal
 
 import msgspec
@@ -18,7 +19,8 @@ from p2pgan import image_product
 from p2pgan.data.datasets import OWN, SITES, Dataset
 from p2pgan.devices import in_float64
 from p2pgan.errors import CheckpointError, RecordError
-from p2pgan.gan.checkpoint import load, mark
+from p2pgan.gan.checkpoint import Checkpoint, load, mark
+from p2pgan.gan.model import Model
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN
 from p2pgan.gan.scoring.quality import CopyCounts
 from p2pgan.gan.scoring.search import Search, in_parts
@@ -227,37 +229,66 @@ _CUT = (
 )
 
 
-def holders(plan: Plan, directory: RunDirectory, nodes: Collection[str] | None) -> list[str]:
+@dataclass(frozen=True)
+class LastNetworks:
+    """The networks in the latest checkpoints of a run that has ended. Each file is read once."""
+
+    directory: RunDirectory
+    model: Model
+    _read: dict[str, Checkpoint] = field(default_factory=dict)
+
+    def __getitem__(self, node: str) -> Checkpoint:
+        """Returns a node's checkpoint, without the tensors that only resuming needs.
+
+        Raises:
+            CheckpointError: if it cannot be read.
+        """
+        if node not in self._read:
+            whole = load(self.directory.checkpoint(node), self.model)
+            self._read[node] = replace(whole, kept={})
+        return self._read[node]
+
+    def among(self, nodes: Iterable[str]) -> list[str]:
+        """Returns those of `nodes` that have a checkpoint."""
+        return [node for node in nodes if self.directory.checkpoint(node).is_file()]
+
+
+def holders(plan: Plan, last: LastNetworks, nodes: Collection[str] | None) -> list[str]:
     """Returns the honest ones of `nodes`, or of all nodes, that have saved a result of the run."""
-    hubs = [hub for hub in plan.system.hubs if directory.checkpoint(hub).is_file()]
-    owners = (node for node in hubs or plan.generators if nodes is None or node in nodes)
-    return [n for n in owners if n not in plan.attackers and directory.checkpoint(n).is_file()]
+    owners = last.among(plan.system.hubs) or plan.generators
+    honest = (node for node in owners if node not in plan.attackers)
+    return last.among(node for node in honest if nodes is None or node in nodes)
 
 
 def conclude(
-    plan: Plan, directory: RunDirectory, facts: Facts, nodes: Collection[str] | None = None
+    plan: Plan,
+    directory: RunDirectory,
+    facts: Facts,
+    last: LastNetworks | None = None,
+    nodes: Collection[str] | None = None,
 ) -> RunOutcome:
     """Adds what the checkpoints of `nodes` show to the facts, and returns the run's outcome.
 
     Raises:
         CheckpointError: if a checkpoint cannot be read.
     """
-    saved, ended = holders(plan, directory, nodes), {*facts.finished}
+    last = last or LastNetworks(directory, plan.model)
+    saved, ended = holders(plan, last, nodes), {*facts.finished}
     iterations = max((one.iterations for one in facts.nodes.values()), default=0)
     for node in saved:
-        vector_P = load(directory.checkpoint(node), plan.model).generator
+        vector_P = last[node].generator
         facts.fingerprints[node] = fingerprint_of(vector_P)
         facts.problems += unusable(plan, vector_P, node, iterations)
         if isinstance(plan, LoadedPlan) and vector_P.isfinite().all():
             is_result = node in ended or node not in facts.nodes
             facts.problems += _gaps(plan, vector_P, node) if is_result else ()
     if isinstance(plan, LoadedPlan) and saved:
-        facts.problems += _searched(plan, directory, facts.fingerprints, iterations)
+        facts.problems += _searched(plan, last, facts.fingerprints, iterations)
     if isinstance(plan, LoadedPlan) and not facts.is_interrupted:
         facts.problems += ruined(plan, directory, saved)
     do_differ = len({facts.fingerprints[node] for node in saved}) > 1
     if plan.config.final != "none" and do_differ and not facts.is_interrupted:
-        apart = nodes_apart(plan, directory, [node for node in saved if node in ended])
+        apart = nodes_apart(plan, last, [node for node in saved if node in ended])
         text, remedy = _CUT if facts.is_cut else ("", "")
         facts.problems += [
             Problem(code="apart", nodes=[node], text=text, remedy=remedy) for node in apart
@@ -272,11 +303,11 @@ def conclude(
 
 
 def _searched(
-    plan: LoadedPlan, directory: RunDirectory, fingerprints: Mapping[str, str], iterations: int
+    plan: LoadedPlan, last: LastNetworks, fingerprints: Mapping[str, str], iterations: int
 ) -> list[Problem]:
     """Searches the saved generators for copies if that is worth its time, and stores the result."""
     some = examined(plan, fingerprints) if may_near(plan, iterations) else {}
-    vectors = {n: load(directory.checkpoint(some[n]), plan.model).generator for n in some}
+    directory, vectors = last.directory, {node: last[some[node]].generator for node in some}
     found = nearing(plan, vectors) if vectors else []
     try:
         if findings.has_verdicts(plan.config):
@@ -329,7 +360,7 @@ _NEAR, _NEAR_IF_ROUNDED = 0.005, 0.03
 """The relative distances within which rounds of averaging have made two generators the same."""
 
 
-def nodes_apart(plan: Plan, directory: RunDirectory, nodes: Collection[str]) -> list[str]:
+def nodes_apart(plan: Plan, last: LastNetworks, nodes: Collection[str]) -> list[str]:
     """Returns those of `nodes` whose saved generator differs from that of most of them.
 
     The result is empty for a run that need not end with one generator.
@@ -342,19 +373,16 @@ def nodes_apart(plan: Plan, directory: RunDirectory, nodes: Collection[str]) -> 
     near = _NEAR if plan.codecs["G"].is_exact else _NEAR_IF_ROUNDED
     tolerance = _EXACT if is_exact else near
     trained = plan.model.generator.parameters
-
-    def weights(node: str) -> Tensor:
-        return load(directory.checkpoint(node), plan.model).generator[:trained]
+    weights = {node: last[node].generator[:trained] for node in last.among(nodes)}
 
     def are_same(one_P: Tensor, other_P: Tensor) -> bool:
         return not (one_P - other_P).norm() > tolerance * one_P.norm()
 
-    # Boyer and Moore's vote finds a majority, and holds only two generators in memory.
-    saved = [node for node in nodes if directory.checkpoint(node).is_file()]
+    # Boyer and Moore's vote finds a majority in one pass.
     common_P, lead = Tensor(), 0
-    for weights_P in map(weights, saved):
+    for weights_P in weights.values():
         common_P = common_P if lead else weights_P
         lead += 1 if are_same(common_P, weights_P) else -1
-    if lead == len(saved):
+    if lead == len(weights):
         return []
-    return [node for node in saved if not are_same(common_P, weights(node))]
+    return [node for node, weights_P in weights.items() if not are_same(common_P, weights_P)]

@@ -3,7 +3,6 @@
 import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
-from pathlib import Path
 from typing import Any, Literal
 
 import msgspec
@@ -13,7 +12,6 @@ from torch import Tensor
 from p2pgan.config.run import RunConfig, partition_of
 from p2pgan.config.toml import to_tables
 from p2pgan.data.partition import unheld
-from p2pgan.gan.checkpoint import load
 from p2pgan.gan.scoring.quality import MeasuredQuality
 from p2pgan.guarantee import in_directory
 from p2pgan.mixing.averaging import consensus_of
@@ -33,7 +31,7 @@ from p2pgan.record.scores import (
     with_standing,
 )
 from p2pgan.record.traffic import traffic
-from p2pgan.results.conclusion import conclude
+from p2pgan.results.conclusion import LastNetworks, conclude
 from p2pgan.results.coverage import site_coverage
 from p2pgan.results.scoring_step import best_summary
 from p2pgan.types import COORDINATOR, Net
@@ -138,7 +136,9 @@ class Outcome:
     """The problems that the log does not show."""
 
 
-def summary(directory: RunDirectory, plan: Plan, outcome: Outcome) -> dict[str, Any]:
+def summary(
+    directory: RunDirectory, plan: Plan, outcome: Outcome, last: LastNetworks | None = None
+) -> dict[str, Any]:
     """Returns the content of a finished run's `summary.json`.
 
     Some entries need explaining. `outcome` is the record `run_outcome`, which the nodes' last
@@ -150,15 +150,15 @@ def summary(directory: RunDirectory, plan: Plan, outcome: Outcome) -> dict[str, 
     activity only in lockstep simulations. Only a user's task has `metrics`, which holds its own by
     name. `uncertainty` is that of the mean FID.
     """
-    config = plan.config
-    real, everybody = plan.score_real(), Ensemble.of(plan, directory)
+    config, last = plan.config, last or LastNetworks(directory, plan.model)
+    real, everybody = plan.score_real(), Ensemble.of(plan, last)
     samples = real.samples if plan.model.objective else config.score.samples
     after = outcome.standing.to_dict(samples)
     speed = outcome.node_iterations / outcome.busy_s if outcome.busy_s else 0.0
     facts = outcome.facts or _facts_of_all(plan, directory, outcome)
     facts.is_interrupted = outcome.interrupted
     facts.problems += outcome.problems
-    ending = conclude(plan, directory, facts)
+    ending = conclude(plan, directory, facts, last)
     unfit = (one for one in ending.problems if one.code in ("diverged", "collapsed"))
     failures = {node: one.code for one in unfit for node in one.nodes}
     best = best_summary(plan, directory)
@@ -193,7 +193,7 @@ def summary(directory: RunDirectory, plan: Plan, outcome: Outcome) -> dict[str, 
         **({"uncertainty": msgspec.structs.asdict(unsure)} if unsure else {}),
         **({"metrics": metrics} if metrics else {}),
         "best": with_standing(best, history.counted(), all_sites=config.score.all_sites),
-        "sites": _sites(plan, directory, best, failures),
+        "sites": _sites(plan, last, best, failures),
         "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
         "together": everybody.scores(unsure.draws if unsure else 1) if everybody else None,
         "quality": quality_summary(plan, outcome.standing.quality, everybody),
@@ -230,7 +230,7 @@ def _facts_of_all(plan: Plan, directory: RunDirectory, totals: Outcome) -> Facts
 
 
 def _sites(
-    plan: Plan, directory: RunDirectory, best: Mapping[str, Any] | None, failed: Collection[str]
+    plan: Plan, last: LastNetworks, best: Mapping[str, Any] | None, failed: Collection[str]
 ) -> list[dict[str, Any]] | None:
     """Returns how well the best node's latest generator covers each site's test images.
 
@@ -238,10 +238,9 @@ def _sites(
     """
     if not isinstance(plan, LoadedPlan) or not plan.scoring.has_all_sites or best is None:
         return None
-    path = directory.checkpoint(best["node"])
-    if best["node"] in failed or not path.is_file():
+    if (node := best["node"]) in failed or not last.among([node]):
         return None
-    return site_coverage(plan, load(path, plan.model).generator)
+    return site_coverage(plan, last[node].generator)
 
 
 def _unheld(plan: Plan) -> dict[int, str]:
@@ -262,32 +261,28 @@ class Ensemble:
     """
 
     plan: LoadedPlan
-    saved: Mapping[str, Path]
-    """Their networks, by node."""
+    saved: Mapping[str, Tensor]
+    """The generators, by node."""
 
     @classmethod
-    def of(cls, plan: Plan, directory: RunDirectory) -> Ensemble | None:
+    def of(cls, plan: Plan, last: LastNetworks) -> Ensemble | None:
         """Returns the ensemble of a run's saved generators, or `None` if there are not several.
 
         Simulated attackers and a coordinator's workers are left out.
         """
-        paths = {node: directory.checkpoint(node) for node in plan.system.peers(plan.honest)}
-        saved = {node: path for node, path in paths.items() if path.is_file()}
-        has_several = len(saved) > 1 and plan.model.objective is None
-        return cls(plan, saved) if isinstance(plan, LoadedPlan) and has_several else None
+        nodes = last.among(plan.system.peers(plan.honest))
+        if not isinstance(plan, LoadedPlan) or len(nodes) < 2 or plan.model.objective is not None:
+            return None
+        return cls(plan, {node: last[node].generator for node in nodes})
 
     def scores(self, draws: int) -> dict[str, float]:
         """Scores the ensemble on `score.samples` images."""
-        scores = self.plan.scoring._pool_scores(self._generators(), draws)
+        scores = self.plan.scoring._pool_scores(self.saved, draws)
         return {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples}
 
     def quality(self) -> dict[str, Any]:
         """Measures the ensemble's quality on `score.final_samples` images."""
-        return asdict(self.plan.scoring._pool_quality(self._generators()))
-
-    def _generators(self) -> dict[str, Tensor]:
-        model = self.plan.model
-        return {node: load(path, model).generator for node, path in self.saved.items()}
+        return asdict(self.plan.scoring._pool_quality(self.saved))
 
 
 def _privacy(config: RunConfig, outcome: Outcome) -> dict[str, float] | None:

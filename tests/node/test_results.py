@@ -11,7 +11,7 @@ import torch
 from p2pgan.config.exchange import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.node.ledger import ledger_beside
 from p2pgan.node.results import Simulated, consensus, epsilon_of, last_step, sum_up
@@ -30,6 +30,7 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.record.writer import RecordWriter
+from p2pgan.results.conclusion import LastNetworks
 from p2pgan.results.summary import Standings
 from p2pgan.types import NETS
 from p2pgan.views.summary import summarise
@@ -140,15 +141,33 @@ def test_the_quality_is_that_of_the_saved_networks(directory):
     assert sum_up(experiment, directory, wall_s=9.0, interrupted=True)["quality"] is None
 
 
+def test_each_checkpoint_is_read_once(directory, monkeypatch):
+    score = ScoreConfig(samples=20, final_samples=30)
+    config = RunConfig(nodes=2, iterations=40, device="cpu", score=score, final="average")
+    plan, read = prepare(config, directory.path), []
+    for node in plan.nodes:
+        checkpoint = Checkpoint(vectors=plan.first_vectors, run="run", node=node, iterations=1)
+        save(directory.checkpoint(node), checkpoint, plan.model)
+
+    def counted(path, model):
+        read.append(path)
+        return load(path, model)
+
+    monkeypatch.setattr("p2pgan.results.conclusion.load", counted)
+    summary = sum_up(plan, directory, wall_s=9.0, interrupted=False)
+    assert all(summary[key] for key in ("consensus", "quality", "together"))
+    assert sorted(read) == [*map(directory.checkpoint, plan.nodes)]
+
+
 def test_consensus_is_that_of_the_saved_networks(experiment, directory):
     sizes = {net: experiment.model.networks[net].size for net in NETS}
     for node, value in (("0", 1.0), ("1", 3.0)):
-        assert consensus(experiment, directory) == {}
+        assert consensus(experiment, LastNetworks(directory, experiment.model)) == {}
         vectors = {net: torch.full((sizes[net],), value) for net in NETS}
         checkpoint = Checkpoint(vectors=vectors, run="run", node=node, iterations=1)
         save(directory.checkpoint(node), checkpoint, experiment.model)
     expected = {net: pytest.approx(sizes[net] ** 0.5) for net in NETS}
-    assert consensus(experiment, directory) == expected
+    assert consensus(experiment, LastNetworks(directory, experiment.model)) == expected
 
 
 def test_what_came_of_the_last_step(experiment, tmp_path):
@@ -224,7 +243,8 @@ def test_discriminators_may_be_of_another_model_than_the_generator(tmp_path):
         vectors = {"D": torch.full((size,), value)}
         checkpoint = Checkpoint(vectors=vectors, run="run", node=node, iterations=1)  # type: ignore[arg-type]
         save(RunDirectory(tmp_path).checkpoint(node), checkpoint, usual.model)
-    assert consensus(experiment, RunDirectory(tmp_path)) == {"D": pytest.approx(size**0.5)}
+    last = LastNetworks(RunDirectory(tmp_path), experiment.model)
+    assert consensus(experiment, last) == {"D": pytest.approx(size**0.5)}
 
 
 def test_the_privacy_of_a_run_is_that_of_the_node_that_has_spent_most(experiment, directory):

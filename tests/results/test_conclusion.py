@@ -8,7 +8,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import with_settings
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.results.conclusion import nodes_apart
+from p2pgan.results.conclusion import LastNetworks, nodes_apart
 from p2pgan.sim.virtual.standin import stand_in
 
 
@@ -40,4 +40,4 @@ def test_nodes_that_end_away_from_the_majority_are_named(usual, tmp_path, settin
         vectors = {"G": factor * (1 + plan.first_vectors["G"])}
         networks = Checkpoint(vectors=vectors, run="", node=node, iterations=1)
         save(directory.checkpoint(node), networks, plan.model)
-    assert nodes_apart(plan, directory, plan.nodes) == apart
+    assert nodes_apart(plan, LastNetworks(directory, plan.model), plan.nodes) == apart

@@ -15,7 +15,7 @@ from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from
 from p2pgan.config.training import ScoreConfig
-from p2pgan.gan.checkpoint import Checkpoint, load, save
+from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.pixels import to_float
 from p2pgan.plan.draws import Draws
 from p2pgan.plan.prepare import prepare
@@ -24,7 +24,7 @@ from p2pgan.plan.start import begin, commit, versions
 from p2pgan.record.problems import worded
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Tally
-from p2pgan.results.conclusion import holders, unusable
+from p2pgan.results.conclusion import LastNetworks, holders, unusable
 from p2pgan.results.coverage import site_coverage
 from p2pgan.results.saved import Run
 from p2pgan.results.summary import Ensemble, Outcome, Standings, consensus_record
@@ -117,8 +117,8 @@ def test_versions_and_commit():
 
 
 def collapse_warnings(plan, directory, iterations):
-    saved = {n: load(directory.checkpoint(n), plan.model) for n in holders(plan, directory, None)}
-    found = (unusable(plan, one.generator, node, iterations) for node, one in saved.items())
+    last = LastNetworks(directory, plan.model)
+    found = (unusable(plan, last[n].generator, n, iterations) for n in holders(plan, last, None))
     return [one.text for one in worded(problem for some in found for problem in some)]
 
 
@@ -166,7 +166,8 @@ def test_a_diverged_attacker_or_worker_is_no_failure_of_the_run(tmp_path, settin
     [(HOSTILE, "012", "02"), ({}, "0", ""), ({"algorithm": "fl-gan"}, "01", "")],
 )
 def test_an_ensemble_consists_of_several_honest_peers(tmp_path, settings, saved, members):
-    ensemble = Ensemble.of(*saved_by(tmp_path, dict.fromkeys(saved, 1), **settings))
+    plan, directory = saved_by(tmp_path, dict.fromkeys(saved, 1), **settings)
+    ensemble = Ensemble.of(plan, LastNetworks(directory, plan.model))
     assert "".join(ensemble.saved if ensemble else "") == members
 
 
