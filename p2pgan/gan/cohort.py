@@ -306,7 +306,7 @@ class Cohort:
         inputs, moments, clocks = self._inputs, dict[Net, bytes](), dict[Net, StepCounts]()
         for net, player, place in self._players(node):
             parts, clocks[net] = player.remembered(place)
-            if any(part.any() for part in parts):
+            if any(part.count_nonzero() for part in parts):
                 moments[net] = to_bytes(parts)
         return Memory(
             moments=moments,

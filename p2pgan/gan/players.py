@@ -265,11 +265,8 @@ class Player:
 
     def _vector(self, trained: Sequence[Tensor]) -> Tensor:
         """Flattens one tensor per parameter into a network-sized vector; buffers get 0."""
-        vector_P = torch.zeros(self.network.size, device=trained[0].device)
-        views = self.network.views(vector_P[None])
-        for view, value in zip(views, trained, strict=False):
-            view[0].copy_(value)
-        return vector_P
+        buffers = trained[0].new_zeros(self.network.size - self.network.parameters)
+        return torch.cat([*(tensor.flatten() for tensor in trained), buffers])
 
     def forget(self, places: Sequence[int] | None = None) -> None:
         """Resets the Adam state of the nodes in the rows `places` (default: all).

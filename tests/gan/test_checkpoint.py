@@ -16,6 +16,7 @@ from p2pgan.gan.checkpoint import (
     Checkpoint,
     about_of,
     load,
+    mark,
     save,
     to_bytes,
     to_tensor,
@@ -334,3 +335,14 @@ def test_a_task_s_local_state_comes_back_and_an_outcome_stays_in_the_header(path
     save(path, dataclasses.replace(some_checkpoint(), local=b"state", outcome={"status": 3}), task)
     loaded = load(path, task)
     assert (loaded.local, loaded.outcome, about_of(path).outcome) == (local, None, {"status": 3})
+
+
+@pytest.mark.parametrize("length", range(8))
+def test_a_marked_file_equals_one_that_was_saved_with_the_mark(tmp_path, length):
+    """The lengths give every padding of the file's table."""
+    outcome = {"text": 'é "\\\n' + "x" * length}
+    marked, saved = tmp_path / "marked", tmp_path / "saved"
+    save(marked, some_checkpoint(), DIGITS)
+    mark(marked, outcome=outcome)
+    save(saved, dataclasses.replace(some_checkpoint(), outcome=outcome), DIGITS)
+    assert marked.read_bytes() == saved.read_bytes()
