@@ -60,8 +60,8 @@ _SUBFILE: Final = 254
 _NO_PAGE: Final = 0b101
 """TIFF's subfile tag, and its bits that mark a thumbnail or a mask."""
 
-_DEEP_STARTS: Final = (b"\x89P", b"P6", b"II", b"MM")
-"""The first bytes of PNG, PPM and TIFF files, which may have color of 16 bits."""
+_DEEP_START: Final = re.compile(rb"\x89P(?!.{10}IHDR.{8}[\x01-\x08])|P6|II|MM", re.DOTALL)
+"""Matches the files that may have color of 16 bits: PPM, TIFF, and PNG unless it declares fewer."""
 
 _FILTER: Final = Image.Resampling.LANCZOS
 
@@ -110,7 +110,7 @@ def scans_of(rules: Rules, path: Path, file: IO[bytes]) -> Iterator[DeepFrame] |
         return dicom.frames(rules, file)
     if tiff.is_tiff(head) and (frames := tiff.frames(rules, file)):
         return iter(frames)
-    return _deep_color(rules, file) if head[:2] in _DEEP_STARTS else None
+    return _deep_color(rules, file) if _DEEP_START.match(head) else None
 
 
 def _deep_color(rules: Rules, file: IO[bytes]) -> Iterator[DeepFrame] | None:
