@@ -38,10 +38,6 @@ KEPT: Final = "kept."
 """The name prefix of all other tensors in the file."""
 
 
-_WORD: Final = 8
-"""A safetensors file begins with the length of its table in so many bytes, and pads the table to a
-multiple of them. The tensors follow, at offsets that count from its end."""
-
 _LOCAL: Final = "store"
 """The name of a task's local state among the other tensors."""
 
@@ -132,13 +128,10 @@ def mark(path: Path, **changed: object) -> None:
     Raises:
         CheckpointError: if writing fails.
     """
-    with path.open("rb") as file:
-        table = msgspec.json.decode(file.read(int.from_bytes(file.read(_WORD), "little")))
-        fields = msgspec.json.decode(table["__metadata__"][METADATA_KEY]) | changed
-        table["__metadata__"] = {METADATA_KEY: msgspec.json.encode(fields).decode()}
-        head = msgspec.json.encode(table)
-        head += b" " * (-len(head) % _WORD)
-        content = len(head).to_bytes(_WORD, "little") + head + file.read()
+    with safetensors.safe_open(path, framework="pt") as file:
+        fields = msgspec.json.decode(file.metadata()[METADATA_KEY]) | changed
+    metadata = {METADATA_KEY: msgspec.json.encode(fields).decode()}
+    content = safetensors.torch.save(safetensors.torch.load(path.read_bytes()), metadata)
     write_atomic(path, content, CheckpointError)
 
 

@@ -142,7 +142,10 @@ class _ListedNode:
         return composed(self.options.id or COORDINATOR)
 
     def launch(self, meeting: ExitStack, tell: Say) -> tuple[Launch, LoadedPlan]:
-        """Returns the plan. The node answers the others of a new run until `meeting` closes."""
+        """Plans this node's run, and returns what starts its daemon together with that plan.
+
+        In a new run, the node answers those that still wait for it until `meeting` is closed.
+        """
         if self.there is not None:
             self._take_stored(self.there)
         _check_named(self.config, self.options)

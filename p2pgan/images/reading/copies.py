@@ -139,24 +139,19 @@ def with_copies_joined(found: FittedImages, patient_ids: Sequence[str], say: Say
 
 def _pictures(found: FittedImages) -> list[bytes]:
     """Returns a digest for each image that its copies share, even mirrored or turned ones."""
-    lesser: dict[bytes, bytes] = {}  # a union-find, since SciPy's is slow to import
-
-    def least(digest: bytes) -> bytes:
-        while digest in lesser:
-            digest = lesser[digest]
-        return digest
+    from scipy.cluster.hierarchy import DisjointSet  # slow to import
 
     classes = defaultdict[str, dict[bytes, int]](dict)
     for place, (file, digest) in enumerate(zip(found.files, found.digests, strict=True)):
         classes[file.label].setdefault(digest, place)
+    same = DisjointSet(found.digests)
     for distinct in classes.values():
         if len(distinct) <= _SEARCHED_MAX and min(found.pixels.shape[2:]) >= _SIDE_MIN:
             digests = [*distinct]
-            for pair in _near_copies(found.pixels[[*distinct.values()]]):
-                low, high = sorted(least(digests[place]) for place in pair)
-                if low != high:
-                    lesser[high] = low
-    return [*map(least, found.digests)]
+            for one, other in _near_copies(found.pixels[[*distinct.values()]]):
+                same.merge(digests[one], digests[other])
+    least = {digest: first for some in same.subsets() for first in [min(some)] for digest in some}
+    return [least[digest] for digest in found.digests]
 
 
 def _near_copies(pixels: ImagesU8) -> Iterator[tuple[int, int]]:

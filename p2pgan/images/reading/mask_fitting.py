@@ -208,10 +208,9 @@ class MaskReader:
         sharp_HW[is_changed_HW] = np.where(thin < 0, sharp_HW[is_changed_HW], thin)
 
     def _meant(self, value: int, plane: Plane) -> int:
-        """Returns a value, or its color in the plane's palette if the settings mean that.
+        """Returns a palette index in the form that the settings use: as an index, or as its color.
 
-        They may name some entries by their colors, and others by their indices. Beside colors,
-        0 means black.
+        The settings may name some entries by color, and others by index. Beside colors, 0 is black.
         """
         color = plane.palette.get(value, value)
         if value and value in self._numbers and color not in self._numbers:

@@ -33,7 +33,7 @@ Forge = Callable[[Net, int, Tensor], Tensor]
 
 
 class Guards:
-    """Judges every node's senders. Each rank measures for its own nodes, and knows all verdicts."""
+    """The guards of all nodes. Under `torchrun`, each process measures only its own nodes."""
 
     STATE: ClassVar = {"guards": "_guards", "suspicions": "_suspicions"}
 
