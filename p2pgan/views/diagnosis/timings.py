@@ -115,7 +115,7 @@ class NodeTimes:
     """The time at which `time_s` was 0 in its current process."""
     first_s: float = math.inf
     last_s: float = -math.inf
-    """The start of its first round, and the end of its last."""
+    """The start of its first round, and the end of its last, even if it gave that one up."""
     marked_s: float = 0.0
     """The end of its latest job, after which a scoring may begin."""
     rested_s: float = -math.inf
@@ -241,6 +241,8 @@ class Timings:
             usual_s = (node.usual_train_s - train_s) / (node.usual_iterations - made)
             node.usual_train_s = usual_s * node.usual_iterations
             node.latest = math.inf, 0, 0.0
+        if body.reason in ("alone", "coordinator gone") and node.last_s > node.started_s:
+            node.last_s = now_s  # whoever it has awaited in vain was missing from this round
         self._mark(name, node, body, now_s)
 
     def _averaged(self, name: str, node: NodeTimes, body: schema.Averaged, now_s: float) -> None:
