@@ -355,7 +355,7 @@ def _problems(
     if any(problem.code == "left_early" for problem in reported):
         stayed = finished & _accompanied(nodes[node] for node in finished)
         reported = [p for p in reported if p.code != "left_early" or not stayed >= {*p.nodes}]
-    yield from _without_consequences(reported)
+    yield from _without_consequences(_with_cut(reported, nodes, finished))
     if facts.is_interrupted:
         return
     # If a node has stopped in the absence of a result, its own reason says why there is none.
@@ -364,6 +364,27 @@ def _problems(
     is_timed = figure_in(facts.settings, "minutes")
     if is_timed and not (_was_stopped(facts) or any(map(_holds_training, nodes.values()))):
         yield Problem(code="untrained")
+
+
+def _with_cut(
+    problems: list[Problem], nodes: Mapping[str, NodeFacts], finished: set[str]
+) -> list[Problem]:
+    """Tells a cut where parts of a run miss each other, and none of them is the group."""
+    absent, left = (
+        {node for one in problems if one.code == code for node in one.nodes} & finished
+        for code in ("absent", "left_early")
+    )
+    most = max(_reach(node, nodes) for node in nodes) if absent else 0
+    largest = sorted(node for node in absent if _reach(node, nodes) == most > 0)
+    is_even = largest and not _sources(largest[0], nodes).issuperset(largest[1:])
+    if not (is_even or (len(left) > 1 and left == finished)):
+        return problems
+    rest = [
+        one
+        for one in problems
+        if one.code not in ("absent", "left_early") or not finished >= {*one.nodes}
+    ]
+    return [*rest, Problem(code="split", nodes=[*finished])]
 
 
 def _accompanied(witnesses: Iterable[NodeFacts]) -> set[str]:
@@ -394,11 +415,12 @@ def _took_part(peers: Iterable[str], node: str, nodes: Mapping[str, NodeFacts]) 
 
     Their networks have reached it all the same, or it is the one that was apart from the others.
     """
+    unheard = {*peers} - _sources(node, nodes)
+    return all(_reach(peer, nodes) > _reach(node, nodes) for peer in unheard)
 
-    def reach(name: str) -> int:
-        return len(nodes[name].heard | _sources(name, nodes)) if name in nodes else 0
 
-    return all(reach(peer) > reach(node) for peer in {*peers} - _sources(node, nodes))
+def _reach(node: str, nodes: Mapping[str, NodeFacts]) -> int:
+    return len(nodes[node].heard | _sources(node, nodes)) if node in nodes else 0
 
 
 def _sources(node: str, nodes: Mapping[str, NodeFacts]) -> set[str]:

@@ -55,6 +55,7 @@ KINDS: Final = {
     "absent": Kind(0, 3, "{} never took part, and the generator lacks those images", _TOGETHER,
         True),
     "left_early": Kind(0, 3, "{} left in the first two thirds of the training", _TOGETHER, True),
+    "split": Kind(0, 3, "a cut has kept {} in separate parts", "mend the links, and train again"),
     "apart": Kind(1, 1, "the last step has failed: {} may not hold the group's generator",
         "start such a node with `--resume`, together with a neighbor that has finished; or else "
         "resume all nodes with the same, slightly longer training"),

@@ -305,6 +305,30 @@ def named_in(outcome):
 
 
 @pytest.mark.parametrize(
+    ("parts", "named"), [("ab cd", {"split": "abcd"}), ("abc de", {"absent": "de"})]
+)
+def test_parts_that_never_meet_are_cut_off_unless_one_is_the_larger(parts, named):
+    stories, nodes = {}, {*parts} - {" "}
+    for part in parts.split():
+        for node in part:
+            peers = {*part} - {node}
+            joins = [PeerJoined(peer=peer) for peer in peers]
+            stories[node] = [START, *joins, *rounds(1, 30, *peers), stop()]
+    outcome = assess(facts_of(stories, {node: nodes - {node} for node in nodes}, dataset="own"))
+    assert (named_in(outcome), outcome.status) == (named, 3)
+
+
+def test_two_nodes_that_lose_each_other_were_cut_off_and_have_not_left():
+    def story(peer):
+        lost = PeerLost(peer=peer, reason="silent")
+        return [START, PeerJoined(peer=peer), *rounds(1, 5, peer), lost, *rounds(6, 30), stop()]
+
+    stories = {"a": story("b"), "b": story("a")}
+    outcome = assess(facts_of(stories, {"a": "b", "b": "a"}, dataset="own"))
+    assert (named_in(outcome), outcome.missing, outcome.status) == ({"split": "ab"}, [], 3)
+
+
+@pytest.mark.parametrize(
     ("duration_s", "state"),
     [(0, "interrupted"), (1, "finished"), (50, "finished"), (51, "interrupted")],
 )
