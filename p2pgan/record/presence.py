@@ -2,9 +2,8 @@
 
 A node's state comes from its own records, from a simulator, or from its accounts. Its peers can
 only say that it is out of reach, since a cut, a sleep and a death look alike to them. A node counts
-as dead once it has started anew, its process is known to be gone, or its peers have lost it and
-have ended the run without it. A log that lacks its start or its end proves nothing about that part.
-What later records reveal corrects the past.
+as dead once it has started anew, or its process is known to be gone. A log that lacks its start or
+its end proves nothing about that part. What later records reveal corrects the past.
 
 Times are seconds on the run's clock.
 """
@@ -291,7 +290,7 @@ class Presence:
         *,
         is_live: bool,
         is_over: bool,
-        lost: Collection[str] | None = None,
+        ahead: Collection[str] = (),
     ) -> None:
         """Judges the nodes whose records break off. Call it again whenever the facts change.
 
@@ -300,11 +299,11 @@ class Presence:
             running: whether a node's process runs, where that is known.
             is_live: whether records may still come.
             is_over: whether the nodes have ended the run.
-            lost: the nodes without which they have ended it; by default those that are `gone`.
+            ahead: the nodes that are known to have gone on after their last records.
         """
         self.unsettle()
         self._running = {node for node in running if running[node]}
-        lost = self.gone if lost is None else lost
+        lost = self.gone.difference(ahead)
         for node, one in self._nodes.items():
             if one.own in ENDED:
                 continue
@@ -316,11 +315,11 @@ class Presence:
             elif one.heard and not (is_live or node in running):
                 self._settled[node] = self.now_s, one.heard
                 self.outrun.add(node)
-            elif node in running or (is_over and node in lost and not one.faults):
+            elif node in running:
                 self._settled[node] = _death_s(one), "dead"
             elif is_over and not one.faults:
                 self._settled[node] = one.seen_s, "unknown"
-                self.outrun.add(node)
+                self.outrun |= {node} - lost
             elif not (is_live or one.faults):
                 self._settled[node] = self.now_s, "unknown"
 

@@ -561,7 +561,8 @@ class RunState:
         self.presence.settle(at_s, running, is_live=may_grow, is_over=False)
         standing = self.history.standing(is_live=may_grow)
         if standing in ("finished", "stopped") or (standing == "silent" and self._is_cut()):
-            self.presence.settle(at_s, running, is_live=may_grow, is_over=True, lost=self._lost())
+            running, ahead = dict.fromkeys(self._summed_dead(), False) | running, self._lagging()
+            self.presence.settle(at_s, running, is_live=may_grow, is_over=True, ahead=ahead)
         elif busy and not (self.clock.is_virtual or self.history.is_ending):
             self.presence.settle_stuck([*self._overdue(busy, at_s)])
         return may_grow
@@ -571,12 +572,14 @@ class RunState:
         outcome, made = _summed_outcome(self.log), max(self.course.by_round.values(), default=0)
         return outcome is not None and outcome.iterations > made
 
-    def _lost(self) -> set[str]:
-        """Returns the nodes without which the run has ended."""
+    def _summed_dead(self) -> set[str]:
+        """Returns the nodes without a stop whose processes were gone when the run was summed up."""
         going = {node for node, end in self.history.ends.items() if not end}
-        if going and is_summed_up(self.log) and not _summed_outcome(self.log):
-            return going  # the summary tells only that every process is gone
-        return self.presence.gone - self._lagging()
+        if not (going and is_summed_up(self.log)):
+            return set()
+        if (outcome := _summed_outcome(self.log)) is None:
+            return going
+        return going & {n for one in outcome.problems if one.code == "died" for n in one.nodes}
 
     def _overdue(self, busy: set[str], at_s: float) -> Iterator[str]:
         """Yields those of the `busy` processes whose round takes very long without a cause."""

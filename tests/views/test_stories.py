@@ -217,6 +217,17 @@ def test_a_copy_that_lacks_the_end_of_a_log_shows_no_death_without_a_vote_either
     assert summary.verdict.fid is None
 
 
+@pytest.mark.parametrize("is_proven", [False, True])
+def test_a_lost_node_whose_log_breaks_off_has_died_only_if_its_process_is_gone(site, is_proven):
+    run = site(ROUND, schema.PeerLost(peer="b", reason="disconnected"), *rounds_from(2, 90), END)
+    write_log(run, "b", [START, ROUND])
+    if is_proven:
+        die_in(run.node_events("b").parent)
+    told = words_of(run)
+    assert [" died" in text for text in told] == [is_proven] * 2
+    assert ("was cut off or absent for" in told[0]) != is_proven
+
+
 def test_a_site_that_has_lost_its_disk_was_absent_only_since_it_was_lost(site):
     lost, met = schema.PeerLost(peer="b", reason="disconnected"), schema.PeerJoined(peer="b")
     anew = replace(account("b", 0), states=[(0, "up")])

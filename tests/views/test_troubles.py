@@ -44,11 +44,11 @@ def warned(found):
     return [(one.kind, one.nodes) for one in found.warnings()]
 
 
-def test_who_ends_without_a_word_and_is_missed_is_gone(troubles):
-    """Until the run ends, it may be only out of reach."""
+def test_who_ends_without_a_word_and_is_missed_may_be_only_out_of_reach(troubles):
     broken = PeerLost(peer="a", reason="disconnected")
     assert gone(troubles(("a", UP), ("b", UP), ("b", broken))) == []
-    assert gone(troubles(("a", UP), ("b", UP), ("b", broken), ("b", END))) == ["a"]
+    ended = troubles(("a", UP), ("b", UP), ("b", broken), ("b", END))
+    assert (gone(ended), warned(ended)) == ([], [("silent", ["a"])])
     late = ("a", RoundFinished(round=1, iterations=20))
     assert gone(troubles(("a", UP), ("b", UP), ("b", broken), late)) == []
     left = PeerLost(peer="a", reason="left")

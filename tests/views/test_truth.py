@@ -16,10 +16,11 @@ START, END = schema.NodeStarted(), schema.NodeStopped(reason="finished", iterati
 LOST = schema.PeerLost(peer="x", reason="silent")
 JOINED = schema.PeerJoined(peer="x")
 
-MENDED = (23, 146, 395, 422, 499, 740, 765, 898, 961)
-"""A worker that was late once; a node that waits for swaps; a ring that two absences split for a
-while; a worker's rounds that are cut short; nodes that have finished before a paused, late or
-sleeping neighbor; and one that a late node never reaches."""
+MENDED = (23, 146, 360, 395, 422, 499, 740, 765, 898, 961)
+"""A worker that was late once; a node that waits for swaps; a coordinator that sleeps until its
+workers give up; a ring that two absences split for a while; a worker's rounds that are cut short;
+nodes that have finished before a paused, late or sleeping neighbor; and one that a late node never
+reaches."""
 
 CUT = (101, 127, 130, 132, 146, 153, 170, 173)
 """A log without its head or tail hides a pause, a sleep, a crash, a late start or an end."""
@@ -84,11 +85,11 @@ def test_a_log_that_breaks_off_is_no_death_by_itself(running, is_live, is_over, 
     assert presence.state("x") == state
 
 
-@pytest.mark.parametrize(("later", "state"), [([], "dead"), ([("a", JOINED)], "unknown")])
-def test_a_run_has_ended_without_a_node_only_if_nobody_has_met_it_again(later, state):
+@pytest.mark.parametrize(("later", "gone"), [([], {"x"}), ([("a", JOINED)], set())])
+def test_a_run_that_ends_without_a_lost_node_does_not_prove_its_death(later, gone):
     presence = followed(("x", START), ("a", LOST), *later)
     presence.settle(0.0, {}, is_live=False, is_over=True)
-    assert presence.state("x") == state
+    assert (presence.state("x"), presence.gone) == ("unknown", gone)
 
 
 def test_iterations_rise_while_a_node_trains_and_not_while_it_waits():

@@ -333,17 +333,14 @@ def false_of_parts(whole: RunState, part: RunState, truth: Truth) -> Iterator[st
     """Checks that the lack of some records adds no death, absence or fault to the summary."""
     before, after = (state.summary(state.outcome()) for state in (whole, part))
     is_sound = not {one.kind for one in truth.outages} - {"full_disk"}
-    # Without the end of its log, a node that a peer has lost for good looks like a dead one.
-    lost = {node for (_, node), spans in whole.presence.lost.items() if spans[-1][1] == math.inf}
     for finding in after.diagnosis.findings:
-        if not lost.intersection(finding.nodes):
-            yield from false_advice(finding, truth)
+        yield from false_advice(finding, truth)
     known = {one.kind for one in before.advice} | {"outrun", "verdict"}
     for one in after.advice:
         if one.kind not in known and (is_sound or one.kind in NEVER_NEW):
             yield f"only the lack of records says: {one.what}"
     for node in after.nodes:
-        if node.state == "dead" and node.node not in lost and not truth.hit(node.node, "crash"):
+        if node.state == "dead" and not truth.hit(node.node, "crash"):
             yield f"`{node.node}` is called dead"
     if not truth.outages and after.outcome and (after.outcome.missing or after.outcome.status):
         yield f"nothing has happened, but the outcome is {after.outcome}"

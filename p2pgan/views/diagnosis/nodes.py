@@ -37,6 +37,9 @@ _SCORING_S: Final = 60.0
 
 _FASTER: Final = "give it a faster or less busy machine"
 
+_UNREACHED: Final = "was out of reach"
+"""This is all that peers can tell, since a cut and an absence look alike to them."""
+
 _REACH: Final = "check that it runs, and that its address can be reached"
 
 _RESTS: Final[Mapping[NodeState, tuple[str, str]]] = {
@@ -201,15 +204,15 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
         return f"{how} after a resume", "resume all nodes together, or raise `daemon.wait_s`"
     if name not in run.nodes:
         if length_s(spans) >= run.duration_s:
-            return "was out of reach throughout", _REACH
+            return f"{_UNREACHED} throughout", _REACH
         is_down = length_s(run.rests(name, "dead")) > length_s(spans) / 2
-        how = "was down" if is_down else "was out of reach"
+        how = "was down" if is_down else _UNREACHED
         return f"{how} {spans_text(spans)}", _REACH if is_gone else "ask there what has happened"
     if length_s(run.stalls[name]) > length_s(spans) / 2:
         return "stood still", "check whether its machine sleeps, swaps or has other work"
     if is_gone:
         if not (run.history.ends.get(name) or run.presence.state(name) == "dead"):
-            return "fell silent", "check that it runs, or else start it again with `--resume`"
+            return f"{_UNREACHED} {spans_text(spans[-1:])}", _REACH
         return "died" if name in run.gone else "stopped early", "start it again with `--resume`"
     if is_late and len(spans) == 1:
         if run.planned and not any(name in pair for pair in run.planned):  # no one awaits it
@@ -234,7 +237,7 @@ def _absent(run: Evidence) -> Iterator[Finding]:
             kind="absent_node",
             nodes=names,
             what=f"{'each of the ' if up_to else ''}{nodes_text(names)} {how}, and was "
-            f"absent for {up_to}{duration_text(times_s[names[0]])}",
+            f"{'cut off or ' * (_UNREACHED in how)}absent for {up_to}{duration_text(times_s[names[0]])}",
             cost=f"{missed} in {up_to}{percent_text(share)} of the run",
             remedy=remedy,
             severity=share,
