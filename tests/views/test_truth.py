@@ -16,14 +16,15 @@ START, END = schema.NodeStarted(), schema.NodeStopped(reason="finished", iterati
 LOST = schema.PeerLost(peer="x", reason="silent")
 JOINED = schema.PeerJoined(peer="x")
 
-MENDED = (23, 146, 360, 395, 422, 499, 740, 765, 898, 961)
-"""A worker that was late once; a node that waits for swaps; a coordinator that sleeps until its
-workers give up; a ring that two absences split for a while; a worker's rounds that are cut short;
-nodes that have finished before a paused, late or sleeping neighbor; and one that a late node never
-reaches."""
+MENDED = (23, 146, 272, 360, 395, 422, 499, 740, 765, 898, 961)
+"""A worker that was late once; a node that waits for swaps; a worker that wakes after the end; a
+coordinator that sleeps until its workers give up; a ring that two absences split for a while; a
+worker's rounds that are cut short; nodes that have finished before a paused, late or sleeping
+neighbor; and one that a late node never reaches."""
 
-CUT = (101, 127, 130, 132, 146, 153, 170, 173)
-"""A log without its head or tail hides a pause, a sleep, a crash, a late start or an end."""
+CUT = (27, 101, 127, 130, 132, 146, 153, 170, 173)
+"""A log without its head or tail hides a lasting cut, a pause, a sleep, a crash, a late start or
+an end."""
 
 
 @pytest.mark.parametrize("seed", [*range(int(os.environ.get("VIEW_SEEDS", "9"))), *MENDED, *CUT])

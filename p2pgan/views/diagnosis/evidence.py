@@ -157,14 +157,21 @@ class Evidence:
 
     @cached_property
     def training(self) -> list[Span]:
-        """When any node trained, which none did before a resume or in a pause of the whole run."""
-        spans = (
+        """When any node trained, or waited in vain for one that is known to have been away.
+
+        None did before a resume, or in a pause of the whole run.
+        """
+        spans = [
             span
             for name, node in self.nodes.items()
             for span in without(
                 self.aligned(name, common(node.lives, [node.training])), self._pauses(name)
             )
-        )
+        ]
+        for name, node in self.nodes.items():
+            for peer in self.neighbors[name] if node.vain_waits else ():
+                away = self.rests(peer, "paused", "asleep", "dead")
+                spans += common(self.aligned(name, node.vain_waits), away)
         rests = [self.rests(name, "paused") for name in self.neighbors]
         return without(spans, reduce(common, rests) if rests else ())
 

@@ -285,7 +285,7 @@ def _healed_cuts(run: Evidence) -> dict[Pair, list[Span]]:
     for pair in {pair_of(*way) for way in run.presence.lost}.intersection(run.pairs):
         ours, theirs = run.lost(*pair), run.lost(*pair[::-1])
         away = [span for end in pair for span in run.away[end] + run.rests(end, "dead", "stopped")]
-        cuts = []
+        cuts, healed_s = [], math.inf
         if _says_nothing(run, pair):
             continue
         for loss in united(ours + theirs):
@@ -295,8 +295,9 @@ def _healed_cuts(run: Evidence) -> dict[Pair, list[Span]]:
             is_caused = common([(loss[0] - 2 * run.noise_s, loss[1])], away)
             least_s = _RECONNECT_S if is_caused else 2 * run.noise_s
             parts = without(both, away)
-            cuts += [one for one in parts if length_s(common([one], run.training)) > least_s]
-        if cuts and cuts[-1][1] < math.inf:
+            if long := [one for one in parts if length_s(common([one], run.training)) > least_s]:
+                cuts, healed_s = cuts + long, both[-1][1]  # an absence ends a cut, but heals none
+        if healed_s < math.inf:
             healed[pair] = cuts
     return healed
 

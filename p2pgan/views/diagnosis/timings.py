@@ -115,7 +115,7 @@ class NodeTimes:
     """The time at which `time_s` was 0 in its current process."""
     first_s: float = math.inf
     last_s: float = -math.inf
-    """The start of its first round, and the end of its last, even if it gave that one up."""
+    """The start of its first round, and the end of its last."""
     marked_s: float = 0.0
     """The end of its latest job, after which a scoring may begin."""
     rested_s: float = -math.inf
@@ -139,6 +139,8 @@ class NodeTimes:
     rested: list[Span] = field(default_factory=list)
     """The trainings of the rounds in which it has paused or slept."""
     long_waits: list[Span] = field(default_factory=list)
+    vain_waits: list[Span] = field(default_factory=list)
+    """From its last round until it gave up waiting for others."""
     partner: LoggedPeer | None = None
     merges: list[schema.VectorMixed] = field(default_factory=list)
     """The latest receiver and the merges of the current round."""
@@ -242,7 +244,7 @@ class Timings:
             node.usual_train_s = usual_s * node.usual_iterations
             node.latest = math.inf, 0, 0.0
         if body.reason in ("alone", "coordinator gone") and node.last_s > node.started_s:
-            node.last_s = now_s  # whoever it has awaited in vain was missing from this round
+            node.vain_waits.append((node.last_s, now_s))
         self._mark(name, node, body, now_s)
 
     def _averaged(self, name: str, node: NodeTimes, body: schema.Averaged, now_s: float) -> None:
