@@ -113,6 +113,19 @@ def test_the_traffic_that_others_tell_of_is_not_called_images(site):
     )
 
 
+def test_a_sites_figures_say_whose_they_are(site):
+    sums = schema.Traffic(
+        round=1, sent={"sums": schema.Tally(messages=1, payload_bytes=700)}, received={}
+    )
+    scores = [schema.Scores(round=n, iterations=20 * n, fid=90 / n, samples=9) for n in (1, 2, 3)]
+    run = site(sums, *scores, *ACCOUNTS, VOTE, END)
+    page = words_of(run)[1]
+    assert "sums: 700 B by this log" in page
+    assert "<td>0 B</td>" not in page_of(run)
+    assert "`" not in page
+    assert glance(watch(run), None).basis == "on 9 samples of node a"
+
+
 def account(site, iterations=20, **links):
     told = {"valid_s": 9, "round": iterations // 20, "states": [(1, "up")], "lost": []}
     return schema.Account(site=site, iterations=iterations, links=links, other_bytes=0, **told)

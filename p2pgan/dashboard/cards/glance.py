@@ -14,6 +14,7 @@ from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.record.history import figure_in
 from p2pgan.record.schema import NodeState, RunOutcome
 from p2pgan.record.verdict import Ranked, RunStatus, Trend, status_and_title
+from p2pgan.text.escaping import printable
 from p2pgan.text.wording import duration_text, figure_text, left_text, time_left_s
 from p2pgan.types import COORDINATOR
 from p2pgan.views.algorithms import stored_tables
@@ -154,8 +155,11 @@ class _Look:
         return float(sent_bytes + self._costs["other_bytes"].sum())
 
     def basis(self) -> str:
-        samples = {one.samples for one in self._timeline.history.counted().values()} - {0}
-        notes = [f"on {min(samples):,} samples"] if samples else []
+        counted = self._timeline.history.counted()
+        samples = {one.samples for one in counted.values()} - {0}
+        is_of_one = len(counted) == 1 < len(self.ids) and not self.is_shared
+        whose = f" of node {printable(min(counted))}" if is_of_one else ""
+        notes = [f"on {min(samples):,} samples{whose}"] if samples else []
         final = figure_in(self.summary, "quality", "fid", "mean") * self._is_last
         if final and (count := figure_in(self.summary, "quality", "samples")):
             notes.append(f"final score {figure_text(final)} on {count:,} samples")

@@ -226,7 +226,7 @@ class Chart {
   /** Show the values under the pointer, or the latest ones if it is elsewhere. */
   say(index) {
     if (!this.data[0].length) {
-      this.values.textContent = "no values yet";
+      this.values.textContent = "no values";
       return;
     }
     const at = index ?? this.data[0].length - 1;

@@ -116,6 +116,8 @@ def tiles(summary: RunSummary, result: Mapping[str, Any]) -> list[Tile]:
             continue
         notes = [metrics[name].better, *([f"scorer: {summary.scorer}"] if summary.scorer else [])]
         notes.append(count_text(int(score["samples"]), "sample"))
+        if name == "fid_all":
+            notes.append(f"{score['images']:,} test images of {score['nodes']} nodes")
         if math.isnan(score["mean"]):
             notes.append(_diverged_note(summary))
         if score["std"] > 0:
@@ -142,7 +144,7 @@ def tiles(summary: RunSummary, result: Mapping[str, Any]) -> list[Tile]:
         whose = " by this log" * any(node.source == "account" for node in summary.nodes)
         notes.append(f"{summary.sent:,} vectors sent, {summary.dropped:,} dropped{whose}")
         if others := sum(one.payload_bytes for one in summary.unrecorded.values()):
-            notes.append(f"images, feedback and keys: {bytes_text(others)}{whose}")
+            notes.append(f"{', '.join(summary.unrecorded)}: {bytes_text(others)}{whose}")
         headlines.append(Tile(name="Traffic", value=bytes_text(summary.payload_bytes), notes=notes))
     if summary.records:
         notes = [f"virtual: {duration_text(summary.virtual_s)}"] if summary.virtual_s else []

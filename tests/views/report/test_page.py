@@ -240,4 +240,4 @@ def test_the_tiles_of_distance_and_traffic_keep_their_figures_apart(run):
     summary = replace(summarise(run), payload_bytes=1140, unrecorded=batches)
     shown = {tile.name: (tile.value, tile.notes[-1]) for tile in tiles(summary, {})}
     assert shown["Consensus distance"] == ("2.00", "discriminators: 4.00")
-    assert shown["Traffic"] == ("1.1 kB", "images, feedback and keys: 700 B")
+    assert shown["Traffic"] == ("1.1 kB", "batches: 700 B")
