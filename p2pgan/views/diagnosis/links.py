@@ -285,7 +285,7 @@ def _healed_cuts(run: Evidence) -> dict[Pair, list[Span]]:
     for pair in {pair_of(*way) for way in run.presence.lost}.intersection(run.pairs):
         ours, theirs = run.lost(*pair), run.lost(*pair[::-1])
         away = [span for end in pair for span in run.away[end] + run.rests(end, "dead", "stopped")]
-        cuts, healed_s = [], math.inf
+        cuts, healed_s = list[Span](), math.inf
         if _says_nothing(run, pair):
             continue
         for loss in united(ours + theirs):

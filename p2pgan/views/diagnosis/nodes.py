@@ -232,12 +232,13 @@ def _absent(run: Evidence) -> Iterator[Finding]:
     for (how, remedy), names in groups.items():
         share = run.share_of(times_s[names[0]])
         whose, up_to = ("their", "up to ") if len(names) > 1 else ("its", "")
+        absent = "cut off or absent" if _UNREACHED in how else "absent"
         missed = "no one could train" if COORDINATOR in names else f"{whose} images were missing"
         yield Finding(
             kind="absent_node",
             nodes=names,
             what=f"{'each of the ' if up_to else ''}{nodes_text(names)} {how}, and was "
-            f"{'cut off or ' * (_UNREACHED in how)}absent for {up_to}{duration_text(times_s[names[0]])}",
+            f"{absent} for {up_to}{duration_text(times_s[names[0]])}",
             cost=f"{missed} in {up_to}{percent_text(share)} of the run",
             remedy=remedy,
             severity=share,
