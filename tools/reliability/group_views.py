@@ -176,12 +176,14 @@ def watching(run: Path) -> Iterator[Callable[[], str]]:
                 )
                 page, errors = browser.new_page(reduced_motion="reduce"), []
                 page.on("pageerror", errors.append)
+                page.set_default_timeout(120_000)
                 assert server.stdout is not None
                 page.goto(server.stdout.readline().strip())
 
                 def strip() -> str:
-                    if not page.locator(".glance").first.is_visible():
+                    if "#" not in page.url:  # it still shows the list of runs
                         page.locator("#list tbody th a").first.click()
+                    page.locator(".glance").first.wait_for()
                     return f"{page.locator('.glance').first.inner_text()} {errors or ''}"
 
                 yield strip
