@@ -359,7 +359,8 @@ def test_a_useless_generator_gets_no_plain_finished(site):
 def test_a_score_says_on_how_many_samples_it_rests(site):
     run = site(schema.Scores(round=1, iterations=20, fid=30, samples=500), END)
     run.write_summary({"quality": {"samples": 2000, "fid": {"mean": 12}}})
-    assert glance(watch(run), None).basis == "on 500 samples · final score 12.0 on 2,000 samples"
+    basis = glance(watch(run), None).basis
+    assert basis == "on 500 samples of node a · final score 12.0 on 2,000 samples"
 
 
 def test_a_restarted_workers_loss_stands_at_the_iterations_of_the_run(tmp_path, write):
