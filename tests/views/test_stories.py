@@ -113,6 +113,19 @@ def test_the_traffic_that_others_tell_of_is_not_called_images(site):
     )
 
 
+def test_a_sites_figures_say_whose_they_are(site):
+    sums = schema.Traffic(
+        round=1, sent={"sums": schema.Tally(messages=1, payload_bytes=700)}, received={}
+    )
+    scores = [schema.Scores(round=n, iterations=20 * n, fid=90 / n, samples=9) for n in (1, 2, 3)]
+    run = site(sums, *scores, *ACCOUNTS, VOTE, END)
+    page = words_of(run)[1]
+    assert "sums: 700 B by this log" in page
+    assert "<td>0 B</td>" not in page_of(run)
+    assert "`" not in page
+    assert glance(watch(run), None).basis == "on 9 samples of node a"
+
+
 def account(site, iterations=20, **links):
     told = {"valid_s": 9, "round": iterations // 20, "states": [(1, "up")], "lost": []}
     return schema.Account(site=site, iterations=iterations, links=links, other_bytes=0, **told)
@@ -215,6 +228,17 @@ def test_a_copy_that_lacks_the_end_of_a_log_shows_no_death_without_a_vote_either
     assert (summary.nodes[1].ending, summary.outcome.missing) == ("unknown", [])
     assert [one.kind for one in summary.advice if "b" in one.nodes] == ["outrun"]
     assert summary.verdict.fid is None
+
+
+@pytest.mark.parametrize("is_proven", [False, True])
+def test_a_lost_node_whose_log_breaks_off_has_died_only_if_its_process_is_gone(site, is_proven):
+    run = site(ROUND, schema.PeerLost(peer="b", reason="disconnected"), *rounds_from(2, 90), END)
+    write_log(run, "b", [START, ROUND])
+    if is_proven:
+        die_in(run.node_events("b").parent)
+    told = words_of(run)
+    assert [" died" in text for text in told] == [is_proven] * 2
+    assert ("was cut off or absent for" in told[0]) != is_proven
 
 
 def test_a_site_that_has_lost_its_disk_was_absent_only_since_it_was_lost(site):
@@ -335,7 +359,8 @@ def test_a_useless_generator_gets_no_plain_finished(site):
 def test_a_score_says_on_how_many_samples_it_rests(site):
     run = site(schema.Scores(round=1, iterations=20, fid=30, samples=500), END)
     run.write_summary({"quality": {"samples": 2000, "fid": {"mean": 12}}})
-    assert glance(watch(run), None).basis == "on 500 samples · final score 12.0 on 2,000 samples"
+    basis = glance(watch(run), None).basis
+    assert basis == "on 500 samples of node a · final score 12.0 on 2,000 samples"
 
 
 def test_a_restarted_workers_loss_stands_at_the_iterations_of_the_run(tmp_path, write):

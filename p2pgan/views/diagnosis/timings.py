@@ -139,6 +139,8 @@ class NodeTimes:
     rested: list[Span] = field(default_factory=list)
     """The trainings of the rounds in which it has paused or slept."""
     long_waits: list[Span] = field(default_factory=list)
+    vain_waits: list[Span] = field(default_factory=list)
+    """From its last round until it gave up waiting for others."""
     partner: LoggedPeer | None = None
     merges: list[schema.VectorMixed] = field(default_factory=list)
     """The latest receiver and the merges of the current round."""
@@ -241,6 +243,8 @@ class Timings:
             usual_s = (node.usual_train_s - train_s) / (node.usual_iterations - made)
             node.usual_train_s = usual_s * node.usual_iterations
             node.latest = math.inf, 0, 0.0
+        if body.reason in ("alone", "coordinator gone") and node.last_s > node.started_s:
+            node.vain_waits.append((node.last_s, now_s))
         self._mark(name, node, body, now_s)
 
     def _averaged(self, name: str, node: NodeTimes, body: schema.Averaged, now_s: float) -> None:
