@@ -595,7 +595,8 @@ class DaemonSettings(TypedDict, total=False):
     5 % of the time. Ignored in virtual time."""
     stalled_s: float
     """Seconds without training progress after which a node reports itself as degraded. The first
-    iterations, and work other than training, may take twelve times as long."""
+    iterations, and work other than training, may take twelve times as long, and the last check of
+    the generator 120 times."""
     http: str
     """`HOST:PORT`, or a local port, that serves `/healthz`, `/readyz` and `/metrics`; empty: off.
     Under `p2pgan up`, the other nodes use the following ports."""

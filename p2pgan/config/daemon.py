@@ -43,7 +43,8 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
     5 % of the time. Ignored in virtual time."""
     stalled_s: Annotated[float, _PATIENCE] = 5.0
     """Seconds without training progress after which a node reports itself as degraded. The first
-    iterations, and work other than training, may take twelve times as long."""
+    iterations, and work other than training, may take twelve times as long, and the last check of
+    the generator 120 times."""
     http: str = ""
     """`HOST:PORT`, or a local port, that serves `/healthz`, `/readyz` and `/metrics`; empty: off.
     Under `p2pgan up`, the other nodes use the following ports."""

@@ -55,6 +55,9 @@ OTHER_WORK: Final = 12
 """Multiplier of the stall limit for unsliced jobs, such as scoring, and for the first slice, in
 which a site model prepares its images."""
 
+CHECKING: Final = 10 * OTHER_WORK
+"""The multiplier for the last check of a generator, which searches all of a site's images."""
+
 SLOWER_MAX: Final = 8
 """A slice may take so many times as long as the one before it, up to the limit of other work. On a
 slow machine, an iteration that loads or fits something exceeds the stall limit."""
@@ -156,7 +159,8 @@ class Trainer:
         work: NodeWork | None = None
         heap = HeapTrimmer()
         while (job := self._jobs.get()) is not None:
-            self._sign = Heartbeat(time.monotonic(), OTHER_WORK)
+            checks = isinstance(job, do.Save) and job.checks
+            self._sign = Heartbeat(time.monotonic(), CHECKING if checks else OTHER_WORK)
             try:
                 work = work or self._make_work()
                 outcome = (

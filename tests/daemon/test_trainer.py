@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.daemon.loop import FIRST_SLICE, OTHER_WORK, SLICE_S, Trainer
+from p2pgan.daemon.loop import CHECKING, FIRST_SLICE, OTHER_WORK, SLICE_S, Trainer
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -177,6 +177,7 @@ def stalls(trainer, clock, turns):
         (do.Train(iterations=1), do.Train(iterations=1), 1),
         (do.Mix(arrivals=()), do.Train(iterations=1), OTHER_WORK),
         (do.Train(iterations=1), do.Score(), OTHER_WORK),
+        (do.Train(iterations=1), do.Save(checks=True), CHECKING),
     ],
 )
 def test_a_thread_that_gives_no_sign_has_stalled(work, monkeypatch, first, job, patience):
@@ -198,7 +199,7 @@ def test_a_thread_that_gives_no_sign_has_stalled(work, monkeypatch, first, job, 
     if isinstance(job, do.Train):
         work.gate = hang
     else:
-        monkeypatch.setattr(work, "score", hang)
+        monkeypatch.setattr(work, "verdicts" if isinstance(job, do.Save) else "score", hang)
     trainer.give(job)
     begun.wait()
     assert not stalls(trainer, clock, turns=2 * patience)

@@ -89,6 +89,11 @@ def noticed(auc, members, controls, count=300):
     return np.mean([Attack.of(one[:members] + lead, one[members:]).succeeds for one in trials])
 
 
+@pytest.mark.parametrize(("auc", "share"), [(0.55, 0.01), (0.6, 0.06), (0.8, 0.97)])
+def test_twenty_held_out_patients_refuse_as_often_as_the_manual_says(auc, share):
+    assert noticed(auc, 200, 20, count=2000) == pytest.approx(share, abs=0.01)
+
+
 @pytest.mark.parametrize(("members", "controls"), [(24, 20), (300, 40)])
 def test_the_stated_auc_is_noticed_in_four_of_five_audits(members, controls):
     power = MembershipPower.of(members, controls, FALSE_ALARM)
