@@ -372,14 +372,19 @@ QUIET_S, _QUIET_ROUNDS = 300.0, 3
 """Where no lock tells, a run is over once its log is idle for both this time and so many rounds."""
 
 
-def is_live(log: Log, now_s: float, recorded_s: float = math.inf, round_s: float = 0.0) -> bool:
+def quiet_s_of(round_s: float, *, has_finished: bool) -> float:
+    """Returns how long a log may be idle and still grow, if a round takes `round_s`."""
+    return LAST_WORDS_S if has_finished else max(QUIET_S, _QUIET_ROUNDS * round_s)
+
+
+def is_live(log: Log, now_s: float, recorded_s: float = math.inf, quiet_s: float = QUIET_S) -> bool:
     """Returns whether a run's log may still grow at the Unix time `now_s`.
 
     Its writers' locks tell that at once. Logs that were fetched or copied go by their age.
 
     Args:
         recorded_s: the time of the latest record, since copying makes a file look recent.
-        round_s: how long a round takes.
+        quiet_s: from `quiet_s_of`.
     """
     if is_summed_up(log):
         return False
@@ -387,7 +392,7 @@ def is_live(log: Log, now_s: float, recorded_s: float = math.inf, round_s: float
     if any(running.values()):
         return True
     idle_s = now_s - min(last_written_s(log), recorded_s)
-    return idle_s < max(QUIET_S, _QUIET_ROUNDS * round_s) and not running
+    return idle_s < quiet_s and not running
 
 
 def processes_of(log: Log) -> dict[str, bool]:

@@ -28,6 +28,7 @@ from p2pgan.record.rundir import (
     is_live,
     is_summed_up,
     processes_of,
+    quiet_s_of,
     skimmed_gulps,
     withdrawn,
 )
@@ -553,7 +554,9 @@ class RunState:
         """
         recorded_s = self.walls[-1].timestamp() if self.walls and not has_grown else math.inf
         running = processes_of(self.log)
-        may_grow = is_live(self.log, now_s, recorded_s, self._round.total_seconds())
+        has_finished = self.history.standing(is_live=True) == "finished"
+        quiet_s = quiet_s_of(self._round.total_seconds(), has_finished=has_finished)
+        may_grow = is_live(self.log, now_s, recorded_s, quiet_s)
         busy = {node for node in self._round_ends if running.get(node, running.get(""))}
         if "" in running and self.clock.is_simulated:
             running = {} if running[""] else dict.fromkeys(self.history.ends, False)

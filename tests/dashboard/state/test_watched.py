@@ -130,6 +130,17 @@ def test_a_run_is_live_until_it_says_or_shows_that_it_is_over(run):
     assert not is_live(log, 1e6 - QUIET_S - 1), "and then killed"
 
 
+@pytest.mark.parametrize(("finished", "is_live"), [("a", True), ("ab", False)])
+def test_daemons_without_a_summary_are_live_only_until_all_have_finished(run, finished, is_live):
+    for node in "ab":
+        run.write(node, NodeStarted(), 1)
+    for node in finished:
+        run.write(node, STOPPED, 2)
+    found = watched(run)
+    os.utime(run.directory.events, (1e6 - 2 * LAST_WORDS_S,) * 2)
+    assert found.is_live == is_live
+
+
 def test_a_run_with_slow_rounds_is_live_between_them(run):
     run.write("a", RoundFinished(round=1, iterations=1), 600)
     run.write("a", RoundFinished(round=2, iterations=2), 1200)
