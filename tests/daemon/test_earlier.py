@@ -1,7 +1,6 @@
 """What a site still knows of its earlier editions, once they are set aside."""
 
 import random
-from dataclasses import replace
 
 import pytest
 import torch
@@ -41,6 +40,6 @@ def test_a_late_site_keeps_the_iterations_that_came_with_its_start(tmp_path):
     save(start, saved, plan.model)
     config = with_settings(plan.config, {"start_from": str(start), "start_fingerprint": "f"})
     directory = RunDirectory.create(tmp_path / "late", name="run")
-    _write_run_toml(replace(plan, config=config), directory, "run")
+    _write_run_toml(config, directory, "run")
     set_aside(directory, earlier_name(3), lambda: True)
     assert earlier_iterations(earlier_runs(directory)[0], config) == 700
