@@ -546,11 +546,11 @@ class RunState:
             advice.append(Finding(kind="verdict", what=verdict.title, remedy=remedy))
         return advice
 
-    def settle(self, now_s: float, *, has_grown: bool = False) -> bool:
+    def settle(self, now_s: float, *, has_grown: bool = False, failed: Sequence[str] = ()) -> bool:
         """Judges the nodes whose records break off, and returns whether the log may still grow.
 
         `now_s` is the Unix time. A log that `has_grown` under our eyes is no old copy, whatever its
-        writer's clock says.
+        writer's clock says. A supervisor has seen the processes of the `failed` nodes end.
         """
         recorded_s = self.walls[-1].timestamp() if self.walls and not has_grown else math.inf
         running = processes_of(self.log)
@@ -564,7 +564,8 @@ class RunState:
         self.presence.settle(at_s, running, is_live=may_grow, is_over=False)
         standing = self.history.standing(is_live=may_grow)
         if standing in ("finished", "stopped") or (standing == "silent" and self._is_cut()):
-            running, ahead = dict.fromkeys(self._summed_dead(), False) | running, self._lagging()
+            dead = dict.fromkeys([*self._summed_dead(), *failed], False)
+            running, ahead = dead | running, self._lagging()
             self.presence.settle(at_s, running, is_live=may_grow, is_over=True, ahead=ahead)
         elif busy and not (self.clock.is_virtual or self.history.is_ending):
             self.presence.settle_stuck([*self._overdue(busy, at_s)])
@@ -632,7 +633,10 @@ class RunState:
         history, tally, result = self.history, self.tally, result_of(self.log)
         first, last = self.walls or (datetime.now(UTC),) * 2
         real_fid = figure_in(result, "real", "fid")
-        verdict = history.verdict(is_live=self.settle(time.time()), real_fid=real_fid)
+        problems = outcome.problems if outcome else []
+        failed = [node for one in problems if one.code == "process_failed" for node in one.nodes]
+        is_live = self.settle(time.time(), failed=failed)
+        verdict = history.verdict(is_live=is_live, real_fid=real_fid)
         nodes, edges, loose = self.nodes(), tally.edges(), tally.loose()
         scores = [*map(LoggedScore.of, history.counted().values())]
         rounds, iterations = progress_of(nodes)
