@@ -75,16 +75,13 @@ def critic_features(config: RunConfig, images: ImagesU8) -> Tensor:
     """Returns each image's last class token, beside the mean of its patch tokens at each tap."""
     weights = hub.fetched(dino.WEIGHTS, "audit")
     network, features = critic.frozen_dino(weights, torch.device("cpu"), config.train.precision), []
-    numbers: dict[bytes, int] = {}  # a planted leak repeats images, which are described once
-    places = [numbers.setdefault(image.tobytes(), len(numbers)) for image in images]
-    distinct = images[np.unique(places, return_index=True)[1]]
-    for piece in np.split(distinct, range(_AT_ONCE, len(distinct), _AT_ONCE)):
+    for piece in np.split(images, range(_AT_ONCE, len(images), _AT_ONCE)):
         seen = functional.interpolate(
             torch.from_numpy(to_float(piece)), critic.SIDE, mode="bicubic", antialias=True
         )
         taps = network(seen)
         features.append(torch.cat([taps[-1][:, 0], *(one[:, 1:].mean(1) for one in taps)], 1))
-    return torch.cat(features)[places].double()
+    return torch.cat(features).double()
 
 
 class JointAuditor:
